@@ -9,6 +9,7 @@ import re
 import sys
 import warnings
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -28,7 +29,7 @@ examples:
   klamm explore --seed orders.toml -- python billing.py
   klamm explore --seed orders.toml --replay refused-write:invoices -- python billing.py
   klamm explore --input 'curl -fs -d {item} localhost:{port}/orders' -- python shop.py --port {port}
-  klamm explore --config explore.toml"""
+  klamm explore --config explore.toml --quick"""
 _ITEMS_MAX: Final = 1_000_000
 """Each run starts a process for each item, so that this many already take hours."""
 _TIMES: Final = {
@@ -44,9 +45,9 @@ _REPEATED: Final = (
 _LISTS: Final = ("service", "dependency", "env", "override", "ignore", "totals", "events", "fail_on")
 _ABBREVIATIONS: Final = {
     "--se": "seed", "--st": "start_timeout", "--c": "check", "--b": "before", "--i": "ignore", "--o": "override",
-    "--en": "engine",
+    "--en": "engine", "--q": "quiet", "--qu": "quiet", "--qui": "quiet",
 }  # fmt: skip
-"""The abbreviations that klamm 0.2 accepted, and that newer options would make ambiguous."""
+"""The abbreviations that earlier releases accepted, and that newer options would make ambiguous."""
 _INTERRUPTED: Final = 130
 
 
@@ -56,8 +57,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     defaults = Options._field_defaults
     many: dict[str, Any] = {"action": "append", "default": []}
     add("--config", type=Path, metavar="FILE", help="these options as a TOML file; the command line overrides it")
+    add("--quick", action="store_true", help="try only the faults that find the most bugs, and list the others")
     add("--exactly-once", action="store_true", help="also fail for duplicates and for reading aborted records")
-    add("--strict", action="store_true", help="like --fail-on untested, except for the gaps that are new in 0.4")
+    add("--strict", action="store_true", help="like --fail-on untested, except for the gaps that are new since 0.3")
     text = "also fail for this verdict, such as reordered, blocked or untested; can be repeated"
     add("--fail-on", **many, metavar="VERDICT", help=text)
     add("--accept", type=Path, metavar="FILE", help="known findings that do not fail, as lines or as a --json file")
@@ -120,6 +122,7 @@ def run(given: argparse.Namespace) -> int:
     from klamm.explore.command_search import explore
     from klamm.explore.policy import NOTHING_TESTED, Policy, read_accepted, read_verdicts
     from klamm.explore.summary import has_failed, has_struck, summarize
+    from klamm.explore.verdicts import FINDINGS
     from klamm.system.processes import interrupt_once_on_stop
     from klamm.testing import ClusterError, KlammWarning
 
@@ -130,11 +133,13 @@ def run(given: argparse.Namespace) -> int:
         options = _options(args)
         accepted = read_accepted("--accept", args.accept)
         policy = Policy(accepted, args.exactly_once, args.strict, read_verdicts(args.fail_on))
+        options = options._replace(failing=[verdict for verdict in FINDINGS if policy.fails_for(verdict)])
+        replay_of = partial(_replay, given)
         interrupt_once_on_stop()
         warnings.simplefilter("ignore", KlammWarning)  # these warnings concern klamm's own control calls
-        with progress.on_standard_error() as on_progress:
-            search = explore(options, args.replay or (), on_progress)
-        summary = summarize(search, policy, lambda fault: _replay(given, fault))
+        with progress.on_standard_error() as display:
+            search = explore(options, args.replay or (), text.announcing(display, policy, replay_of))
+        summary = summarize(search, policy, replay_of)
         try:
             sys.stdout.write(text.report(summary, has_timelines=bool(args.replay)))
         finally:  # the reader of standard output may be gone
@@ -193,6 +198,8 @@ def _check_arguments(args: argparse.Namespace) -> None:
         raise ValueError("--items has no effect without --input")
     if args.budget and args.replay and not args.config:
         raise ValueError("--budget has no effect with --replay")
+    if args.budget and args.quick:
+        raise ValueError("--quick leaves faults out and --budget adds further ones, so pass only one of them")
     if (args.jobs or 1) > 1 and (args.port or args.registry):
         raise ValueError("--jobs cannot be above 1 with a fixed port, because each run has its own cluster")
 
@@ -241,6 +248,7 @@ def _options(args: argparse.Namespace) -> Options:
         ignored=args.ignore,
         totals=args.totals,
         events=args.events,
+        is_quick=args.quick,
     )
 
 
@@ -293,6 +301,8 @@ def _replay(args: argparse.Namespace, fault: str) -> str:
     words += [word for name in _LISTS for value in getattr(args, name) for word in (_option(name), value)]
     if args.exactly_once:
         words.append("--exactly-once")
+    if args.quick:  # it divides the input in another way
+        words.append("--quick")
     words += ["--replay", fault]
     if args.words:
         words += ["--", *args.words]

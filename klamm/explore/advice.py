@@ -1,7 +1,8 @@
-"""What usually fixes a finding, chosen by the evidence of its run, with the details for each client library."""
+"""Says how to fix a finding if its run shows the cause. Otherwise it lists the usual causes, and calls them that."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.explore.faults.fault import ABORTS, OFFSET_GAPS, Kind
@@ -11,35 +12,72 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
 
-_Advice = tuple[str, dict[str, str]]
-"""A general sentence, and the details by client library."""
 
-_CHECK_WRITES: Final[_Advice] = (
-    "Check the result of every write, and do not commit the input if a write has failed.",
+class Evidence(NamedTuple):
+    """What has happened in a run.
+
+    - `was_interrupted`: a process has exited, or the fault has stopped it.
+    - `has_skipped`: a consumer without a valid offset has begun behind the input of a lost record.
+    - `has_given_up_input`: the application has committed or acknowledged that input, and has got it only once. After an
+      interruption, it had done so before the restart. klamm knows of no store in which the record could have waited.
+    - `was_redelivered`: the application has got that input again, and still has written nothing for it.
+    - `is_total`: the finding is about the last value of a key.
+    """
+
+    kind: Kind
+    was_interrupted: bool = False
+    keeps_exiting: bool = False
+    has_skipped: bool = False
+    has_given_up_input: bool = False
+    was_redelivered: bool = False
+    is_total: bool = False
+    has_refused_write: bool = False
+    has_unanswered_write: bool = False
+    is_idempotent: bool = False
+    has_failed_transaction: bool = False
+    has_open_transaction: bool = False
+    reads_uncommitted: bool = False
+
+
+class Advice(NamedTuple):
+    text: str = ""
+    is_cause_known: bool = False
+
+
+class _Fix(NamedTuple):
+    """A general sentence, and a further one for each client library."""
+
+    general: str
+    by_client: Mapping[str, str] = {}
+
+
+# -- fixes --
+
+_CHECK_WRITES: Final = _Fix(
+    "Do not commit the input if its write has failed.",
     {
         "librdkafka": "In librdkafka, flush() does not raise: the error goes only to the delivery callback.",
-        "java": "Call get() on the future of send(), or pass a callback; flush() does not throw.",
-        "kafka-python": "Call get() on the future of send(); flush() does not raise.",
-        "aiokafka": "Use send_and_wait(), or await the future that send() returns.",
-        "franz-go": "Use ProduceSync, or check the error in the promise.",
-        "sarama": "Use a SyncProducer, or read the Errors() channel.",
-        "kafkajs": "Await send(), and let its error leave the handler.",
+        "java": "In Java, flush() does not throw: the error goes only to the future and the callback of send().",
+        "kafka-python": "In kafka-python, flush() does not raise: the error goes only to the future of send().",
+        "aiokafka": "In aiokafka, the error comes from send_and_wait(), or from the future that send() returns.",
+        "franz-go": "In franz-go, the error comes from ProduceSync, or goes to the promise.",
+        "sarama": "In Sarama, the error comes from a SyncProducer, or goes to the Errors() channel.",
+        "kafkajs": "In KafkaJS, a handler that returns without an error has its record committed.",
     },
 )
-_COMMIT_LAST: Final[_Advice] = (
-    "Commit an offset only after its output is acknowledged.",
+_COMMIT_LAST: Final = _Fix(
+    "Commit an offset only after the output for all earlier records is acknowledged.",
     {
-        "librdkafka": "Set enable.auto.commit=false and commit after flush(), or set enable.auto.offset.store=false "
-        "and store the offset in the delivery callback.",
-        "java": "Set enable.auto.commit=false, and call commitSync() after the sends have completed.",
-        "kafka-python": "Set enable_auto_commit=False, and call commit() after the sends have completed.",
-        "aiokafka": "Set enable_auto_commit=False, and call commit() after the sends have completed.",
-        "franz-go": "Use DisableAutoCommit or AutoCommitMarks, and commit or mark after the writes.",
-        "sarama": "Call MarkMessage after the write has succeeded.",
-        "kafkajs": "Await the writes inside eachMessage.",
+        "librdkafka": "In librdkafka, that needs enable.auto.commit=false, or enable.auto.offset.store=false.",
+        "java": "In Java, that needs enable.auto.commit=false, unless the work is done before the next poll().",
+        "kafka-python": "In kafka-python, that needs enable_auto_commit=False.",
+        "aiokafka": "In aiokafka, that needs enable_auto_commit=False.",
+        "franz-go": "In franz-go, that needs DisableAutoCommit or AutoCommitMarks.",
+        "sarama": "In Sarama, MarkMessage must follow the write.",
+        "kafkajs": "In KafkaJS, eachMessage must await the write.",
     },
 )
-_EARLIEST: Final[_Advice] = (
+_EARLIEST: Final = _Fix(
     "Start at the earliest offset if the group has no valid one.",
     {
         **dict.fromkeys(("librdkafka", "java"), "Set auto.offset.reset=earliest."),
@@ -49,7 +87,7 @@ _EARLIEST: Final[_Advice] = (
         "kafkajs": "Subscribe with fromBeginning: true.",
     },
 )
-_IDEMPOTENCE: Final[_Advice] = (
+_IDEMPOTENCE: Final = _Fix(
     "Make the producer idempotent, so that the broker drops a repeated write.",
     {
         **dict.fromkeys(("librdkafka", "java"), "Set enable.idempotence=true."),
@@ -59,7 +97,7 @@ _IDEMPOTENCE: Final[_Advice] = (
         "kafkajs": "Create the producer with idempotent: true.",
     },
 )
-_READ_COMMITTED: Final[_Advice] = (
+_READ_COMMITTED: Final = _Fix(
     "Read only committed records.",
     {
         **dict.fromkeys(("librdkafka", "java"), "Set isolation.level=read_committed."),
@@ -69,134 +107,153 @@ _READ_COMMITTED: Final[_Advice] = (
         "kafkajs": "Do not set readUncommitted.",
     },
 )
-_AT_LEAST_ONCE: Final = (
-    "At-least-once processing allows this. To avoid it, write the output and the offsets in one transaction, or let "
-    "the readers ignore a record that they have seen."
+_ACKNOWLEDGE_LAST: Final = _Fix(
+    "Acknowledge an item only when its output is safe: acknowledged in turn, or stored for a retry until it is."
 )
-_REBALANCE: Final = "After a rebalance, expect a commit to fail: keep polling, and go on from the committed offsets."
-_KEEP_STATE: Final = (
-    "Keep the state where it survives a restart on another machine, such as in a changelog topic or a database, and "
-    "store it before the offsets."
+_REWIND: Final = _Fix("If a transaction fails, abort it and go back to the committed offsets, or exit.")
+_RETRY_THE_CALL: Final = _Fix(
+    "Do not commit the input until its call to the dependency has succeeded: keep retrying, or exit."
 )
-_ACKNOWLEDGE_LAST: Final = (
-    "Respond to the caller, or mark a row as sent, only when the event is safe: acknowledged by Kafka, or stored for a "
-    "retry."
-)
-_RESUME: Final = "Store a position only after its output is written, and resume from exactly that position."
-_REWIND: Final = "If a transaction fails, abort it and go back to the committed offsets, or exit."
-_RETRY_THE_CALL: Final = "If a call to the dependency fails, retry it or exit. Do not commit or acknowledge the input."
-_RECOVER: Final = (
-    "After an error, either retry or exit, so that the application is restarted. Look for a loop, task or thread that "
-    "has ended while the process kept running."
-)
-_STARTS_AGAIN: Final = "The application fails again after each restart. Its last output shows the error."
-_NO_EVIDENCE: Final = "klamm has not seen why. The replay shows the timeline."
-_KEEP_ORDER: Final = "If the order matters, hold back a key's later records until its failed one has been written."
-_TIMEOUT: Final = "Check that each call to the dependency has a timeout. If it has a longer one, raise --patience."
-_GAPS: Final = (
-    "Do not assume that offsets are consecutive, or that each fetch has a record. If the client library stops here, "
-    "update it."
-)
-_TIME_LIMIT: Final[_Advice] = (
-    "Exit if a call of a transaction takes longer than a few seconds, so that the application is restarted.",
-    {
-        "librdkafka": "librdkafka 2.16 can wait forever in send_offsets_to_transaction(), even with a timeout, so "
-        "use a watchdog timer. That happens if the coordinator's broker is gone, or if all connections were lost. "
-        "metadata.recovery.strategy=none avoids the second case.",
-    },
-)
-_FOR_THE_INPUT: Final = {
-    Kind.TOMBSTONE: "Handle a record whose value is null: skip it, or treat it as a deletion.",
-    Kind.GARBAGE: "Catch errors of parsing, and skip the record or write it to a dead-letter topic.",
-    Kind.ODD_FIELD: "Validate the fields of a record, and skip an invalid one or write it to a dead-letter topic.",
-    **dict.fromkeys((*OFFSET_GAPS, *ABORTS), _GAPS),
-    Kind.BACKLOG: "Keep polling until the end of the log: one fetch may return only a part of it.",
-    Kind.LARGE_RECORDS: "Let the fetch size and the producer's request size allow for the largest record of the topic.",
-    Kind.OFFSET_OUT_OF_RANGE: "Decide what happens if retention has deleted the record at the committed offset.",
-    Kind.CONCURRENT_ITEMS: "Protect what the handlers share, including the producer if it is not made for that.",
+_SKIP_OR_DIVERT: Final = "skip it, or write it to a dead-letter topic."
+_GET_PAST: Final = {
+    Kind.TOMBSTONE: _Fix("Get past a record whose value is null: skip it, or treat it as a deletion."),
+    Kind.GARBAGE: _Fix(f"Get past a record that cannot be parsed: {_SKIP_OR_DIVERT}"),
+    Kind.ODD_FIELD: _Fix(f"Get past a record that is invalid, or that a database refuses: {_SKIP_OR_DIVERT}"),
 }
-"""In these faults, nothing fails, so the input itself is the evidence."""
+"""In these faults, nothing fails, so only the added record can have stopped the application."""
+
+# -- usual causes --
+
+_MARKS_TOO_EARLY: Final = "a record is marked as done or sent before its output is safe"
+_ASSUMES_NO_GAPS: Final = "the code or an old client library assumes consecutive offsets, or a record in each fetch"
+_IN_THE_INPUT: Final = {
+    **dict.fromkeys(_GET_PAST, "an error at one record also drops or stops the records beside it"),
+    **dict.fromkeys((*OFFSET_GAPS, *ABORTS), _ASSUMES_NO_GAPS),
+    Kind.BACKLOG: "one fetch is expected to return the whole log",
+    Kind.LARGE_RECORDS: "the fetch size or the producer's request size is too small for the largest record",
+    Kind.OFFSET_OUT_OF_RANGE: "the consumer has no way to go on after retention has deleted its next record",
+    Kind.CONCURRENT_ITEMS: "the handlers share a variable or a producer without a lock",
+    Kind.SECOND_INSTANCE: "two instances take the same work, because no lock or lease keeps them apart",
+}
+"""In these faults, no request fails."""
+_UNEXPECTED_REBALANCE: Final = "a failed commit or a rebalance ends the consumer, or drops the records that it holds"
+_HANGING_TRANSACTION: Final = (
+    "a call of a transaction waits forever, as send_offsets_to_transaction() of librdkafka 2.16 can in spite of its "
+    "timeout, so that only a watchdog timer helps"
+)
 _REBALANCES: Final = (Kind.REBALANCE_AT_WRITE, Kind.REBALANCE_AT_COMMIT, Kind.FENCED_MEMBER, Kind.SECOND_MEMBER)
-_FAILED_CALLS: Final = (Kind.DEPENDENCY_DOWN, Kind.DEPENDENCY_STALL, Kind.CUT_REQUEST, Kind.CUT_RESPONSE)
+_FAILED_CALLS: Final = (
+    Kind.DEPENDENCY_DOWN,
+    Kind.DEPENDENCY_STALL,
+    Kind.CUT_REQUEST,
+    Kind.CUT_RESPONSE,
+    Kind.ERROR_STATUS,
+)
 
 
-class Evidence(NamedTuple):
-    """What has happened in a run.
-
-    - `was_interrupted`: a process has exited, or the fault has stopped it.
-    - `has_skipped`: a consumer without a valid offset has begun behind its records.
-    - `is_total`: the finding is about the last value of a key.
-    """
-
-    kind: Kind
-    was_interrupted: bool = False
-    keeps_exiting: bool = False
-    has_skipped: bool = False
-    is_total: bool = False
-    has_refused_write: bool = False
-    has_unanswered_write: bool = False
-    is_idempotent: bool = False
-    has_failed_transaction: bool = False
-    has_open_transaction: bool = False
+def advice_for(verdict: Verdict, evidence: Evidence, behaviour: Behaviour) -> Advice:
+    fix = _fix(verdict, evidence, behaviour)
+    if fix is not None:
+        text = f"{fix.general} {fix.by_client.get(behaviour.client, '')}"
+        return Advice(text.rstrip(), is_cause_known=True)
+    causes = list(_usual_causes(verdict, evidence, behaviour))
+    if not causes:
+        return Advice("klamm has not seen the cause. The replay shows the timeline.")
+    return Advice(f"Usual causes: {'; or '.join(causes)}.")
 
 
-def advice_for(verdict: Verdict, evidence: Evidence, behaviour: Behaviour) -> str:
-    advice = _choose(verdict, evidence, behaviour)
-    if isinstance(advice, str):
-        return advice
-    general, details = advice
-    return f"{general} {details[behaviour.client]}" if behaviour.client in details else general
-
-
-def _choose(verdict: Verdict, evidence: Evidence, behaviour: Behaviour) -> _Advice | str:
+def _fix(verdict: Verdict, evidence: Evidence, behaviour: Behaviour) -> _Fix | None:
+    """Return the fix for a cause that the evidence shows."""
     match verdict:
         case Verdict.LOST:
-            return _for_a_loss(evidence, behaviour)
+            return _fix_for_a_loss(evidence, behaviour)
         case Verdict.STUCK:
-            return _for_a_standstill(evidence)
-        case Verdict.READ_ABORTED:
+            return _GET_PAST.get(evidence.kind)
+        case Verdict.READ_ABORTED if evidence.reads_uncommitted:
             return _READ_COMMITTED
         case Verdict.DUPLICATED | Verdict.WRONG_VALUE:
             has_retried = evidence.has_unanswered_write and not evidence.was_interrupted
-            if has_retried and not evidence.is_idempotent:
+            if has_retried and not evidence.is_idempotent and not evidence.was_redelivered:
                 return _IDEMPOTENCE
-            return _AT_LEAST_ONCE if behaviour.inputs else "At-least-once delivery allows this. Readers must expect it."
-        case Verdict.REORDERED:
-            return _KEEP_ORDER
-        case Verdict.BLOCKED:
-            return _TIMEOUT
-    if evidence.kind in _REBALANCES:
-        return _REBALANCE
-    return _FOR_THE_INPUT.get(evidence.kind, "This is fine if something restarts the application.")
+    return None
 
 
-def _for_a_loss(evidence: Evidence, behaviour: Behaviour) -> _Advice | str:
+def _fix_for_a_loss(evidence: Evidence, behaviour: Behaviour) -> _Fix | None:
     if evidence.has_skipped:
         return _EARLIEST
-    has_changed_process = evidence.was_interrupted or evidence.kind == Kind.SECOND_MEMBER
-    if evidence.is_total and has_changed_process:
-        return _KEEP_STATE
-    if evidence.was_interrupted:  # the work was only in the process's memory, but was already marked as done
-        if not behaviour.inputs:
-            return _ACKNOWLEDGE_LAST
-        return _COMMIT_LAST if behaviour.committed else _RESUME
+    if not evidence.has_given_up_input:
+        return None
+    has_failed_write = evidence.has_refused_write or evidence.has_unanswered_write
+    has_failed_call = evidence.kind in _FAILED_CALLS
+    if not behaviour.inputs:
+        return _ACKNOWLEDGE_LAST if evidence.was_interrupted or has_failed_write or has_failed_call else None
+    if evidence.was_interrupted:  # the work was only in the process's memory, but was already committed
+        return _COMMIT_LAST
     if evidence.has_failed_transaction:
         return _REWIND
-    if evidence.has_refused_write or evidence.has_unanswered_write:
-        _, by_client = _CHECK_WRITES
-        return _CHECK_WRITES if behaviour.inputs else (_ACKNOWLEDGE_LAST, by_client)
+    if has_failed_write:
+        return _CHECK_WRITES
+    return _RETRY_THE_CALL if has_failed_call else None
+
+
+def _usual_causes(verdict: Verdict, evidence: Evidence, behaviour: Behaviour) -> Iterator[str]:
+    if evidence.kind in _IN_THE_INPUT and verdict is not Verdict.READ_ABORTED:
+        yield _IN_THE_INPUT[evidence.kind]
+    match verdict:
+        case Verdict.LOST:
+            yield from _causes_of_a_loss(evidence, behaviour)
+        case Verdict.STUCK:
+            yield from _causes_of_a_standstill(evidence)
+        case Verdict.READ_ABORTED:
+            yield "the client library asks for committed records, but does not drop the aborted ones"
+        case Verdict.DUPLICATED | Verdict.WRONG_VALUE:
+            yield "work is repeated after a failure, as at-least-once delivery allows"
+        case Verdict.REORDERED:
+            yield "a key's later records are not held back while its failed one waits for a retry"
+        case Verdict.BLOCKED:
+            yield "the call to the dependency has no timeout"
+            yield "its timeout is longer than --patience"
+        case Verdict.CRASHED if evidence.kind in _REBALANCES:
+            yield _UNEXPECTED_REBALANCE
+        case Verdict.CRASHED if evidence.kind not in _IN_THE_INPUT:
+            yield "the application exits on an error, which is fine if something restarts it"
+
+
+def _causes_of_a_loss(evidence: Evidence, behaviour: Behaviour) -> Iterator[str]:
+    has_changed_process = evidence.was_interrupted or evidence.kind == Kind.SECOND_MEMBER
+    if evidence.is_total and has_changed_process:
+        yield "the state is only in memory or on the local disk"
+        yield "it is stored after the offsets"
+        return
+    if evidence.was_redelivered:  # so neither an early commit nor an ignored error is the cause
+        yield f"{_MARKS_TOO_EARLY}, so that its second delivery is skipped"
+        return
+    if evidence.was_interrupted and behaviour.inputs and not behaviour.committed:
+        yield "the position is stored before its output is written, or is resumed one offset too high"
+    elif evidence.was_interrupted:
+        yield "the input is committed or acknowledged while its output is only in memory"
+    if evidence.has_failed_transaction:
+        yield "the application does not go back to the committed offsets after a failed transaction"
+    if evidence.has_refused_write:
+        yield "the error of a write is ignored or only logged"
     if evidence.kind in _FAILED_CALLS:
-        return _RETRY_THE_CALL
+        yield "the failure of a call is ignored or only logged"
     if evidence.kind in _REBALANCES:
-        return _REBALANCE
-    return _FOR_THE_INPUT.get(evidence.kind, _NO_EVIDENCE)
+        yield _UNEXPECTED_REBALANCE
+    elif evidence.kind not in _IN_THE_INPUT:
+        yield _MARKS_TOO_EARLY
 
 
-def _for_a_standstill(evidence: Evidence) -> _Advice | str:
-    if evidence.kind in _FOR_THE_INPUT:
-        return _FOR_THE_INPUT[evidence.kind]
+def _causes_of_a_standstill(evidence: Evidence) -> Iterator[str]:
+    if evidence.kind in _IN_THE_INPUT:
+        return
     if evidence.keeps_exiting:
-        return _STARTS_AGAIN
+        yield "a record that comes again after each restart fails again, for example on a unique key"
+        return
     if evidence.has_open_transaction:
-        return _TIME_LIMIT
-    return _REBALANCE if evidence.kind in _REBALANCES else _RECOVER
+        yield _HANGING_TRANSACTION
+    if evidence.kind in _REBALANCES:
+        yield _UNEXPECTED_REBALANCE
+    if evidence.kind in _FAILED_CALLS:
+        yield "a broken connection is never opened again"
+    yield "an error has ended a loop, task or thread while the process kept running"

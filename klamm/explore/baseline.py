@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
 from klamm.explore import clean_runs
+from klamm.explore.behaviour import Behaviour
 from klamm.explore.clean_runs import CleanRun, combine, with_stable_names
 from klamm.explore.command_feed import ALL_PARTS
 from klamm.explore.command_processes import Service
@@ -22,8 +23,8 @@ from klamm.explore.options import AUTO_COMMIT_S, ExploreError, Options
 from klamm.explore.outputs import Expectation, Output
 from klamm.explore.processes import title_of
 from klamm.explore.rehearsal import Rehearsal, rehearse
-from klamm.explore.relay import Relay
 from klamm.explore.search import Baseline
+from klamm.explore.traffic import Traffic, traffic_of
 from klamm.tuples import NamedTuple
 
 _JOBS_PER_CORE: Final = 3
@@ -31,8 +32,6 @@ _JOBS_PER_CORE: Final = 3
 _LIGHT_STARTUP_S: Final = 1.0
 """An application that starts this quickly, unlike a JVM, leaves room for one more run on each core."""
 _JOBS_MAX: Final = 8
-_REQUESTS_MAX: Final = 5
-"""More requests to a dependency than this for each record come from polling, and not from the record."""
 _NO_RESTART: Final = (
     "klamm could not confirm that a restart leaves the output unchanged, so it restarts the application only if "
     "output is missing."
@@ -50,7 +49,7 @@ class _Result(NamedTuple):
     services: Mapping[str, Service]
     has_state: bool
     later_writes: list[str]
-    requests_per_record: dict[str, int]
+    traffic: dict[str, Traffic]
     first_output: Output
     """The output for the first part of the input."""
 
@@ -91,6 +90,11 @@ def learn(options: Options, cancelled: threading.Event) -> tuple[Setup, Baseline
         setup = setup._replace(behaviour=behaviour, part_count=repeats.part_count)
         first_output = with_stable_names(second.first_output, second.run.names(behaviour.naming))
         parts = OutputParts(first=expectation.found_in(first_output))
+    # Only the first run rests for long enough to show all polling.
+    traffic = {
+        name: each._replace(is_polled=each.is_polled or first.traffic[name].is_polled)
+        for name, each in second.traffic.items()
+    }
     abilities = Abilities(
         is_test=False,
         can_kill=True,
@@ -99,7 +103,8 @@ def learn(options: Options, cancelled: threading.Event) -> tuple[Setup, Baseline
         can_repeat_input=bool(behaviour.inputs or options.input) or _resumes_its_work(setup, cancelled),
         later_writes=second.later_writes,
         has_state=first.has_state,
-        requests_per_record=second.requests_per_record,
+        traffic=traffic,
+        works_without_group=_works_without_group(behaviour, first.services, traffic),
     )
     return setup, Baseline(
         options,
@@ -111,6 +116,15 @@ def learn(options: Options, cancelled: threading.Event) -> tuple[Setup, Baseline
         jobs=repeats.jobs,
         parts=parts,
     )
+
+
+def _works_without_group(behaviour: Behaviour, services: Mapping[str, Service], traffic: Mapping[str, Traffic]) -> bool:
+    if not behaviour.is_member or behaviour.is_share_member:
+        return True
+    if len(services) > 1 and not all(each.owned for each in services.values()):
+        return True
+    # A consumer often has the relay of its outbox in the same process.
+    return bool(behaviour.written) and any(each.is_polled for each in traffic.values())
 
 
 def _first_run(options: Options, cancelled: threading.Event) -> tuple[Setup, _Result]:
@@ -183,6 +197,8 @@ def _possible_parts(options: Options, first: CleanRun) -> int:
 
 def _can_rehearse(options: Options, first: CleanRun) -> bool:
     """Return whether klamm could tell before the last part that output is overdue. A check needs all input for that."""
+    if options.is_quick:  # the restart takes half of each run's time
+        return False
     return options.check is None and any(first.output.values()) and _possible_parts(options, first) >= ALL_PARTS
 
 
@@ -215,6 +231,8 @@ def _clean_run(setup: Setup, earlier: CleanRun | None, cancelled: threading.Even
         services = _services(run, known, earlier)
         run.observer.startup_s = max(run.observer.startup_s, *(each.startup_s for each in services.values()))
         _check_items(run)
+        seeded_count = sum(len(setup.options.seed.records[topic]) for topic in run.observe().inputs)
+        traffic = _traffic(run, later_ms, later_count or seeded_count + len(item_numbers(setup.options)))
         result = clean_runs.conclude(run, earlier)
         if not result.behaviour.inputs and not result.behaviour.written:
             seeded = ", ".join(setup.options.seed.records) or "none"
@@ -227,9 +245,7 @@ def _clean_run(setup: Setup, earlier: CleanRun | None, cancelled: threading.Even
             later_writes = {
                 name for each in requests_of(run.cluster, "Produce", since=later_ms) for name in each.topics
             }
-        records = later_count or len(result.inputs) + len(item_numbers(setup.options))
-        per_record = {name: _requests_per_record(relay, later_ms, records) for name, relay in run.relays.items()}
-        return _Result(result, services, run.workspace.has_state, sorted(later_writes), per_record, first_output)
+        return _Result(result, services, run.workspace.has_state, sorted(later_writes), traffic, first_output)
 
 
 def _check_items(run: CommandRun) -> None:
@@ -240,12 +256,13 @@ def _check_items(run: CommandRun) -> None:
             raise clean_runs.failure(run, text)
 
 
-def _requests_per_record(relay: Relay, since_ms: int, records: int) -> int:
-    answered = [each for each in relay.exchanges() if each.response_ms is not None]
-    if not answered:
-        return 0
-    recent = [each for each in answered if each.time_ms >= since_ms]
-    return min(max(round(len(recent) / max(records, 1)), 1), _REQUESTS_MAX)
+def _traffic(run: CommandRun, since_ms: int, records: int) -> dict[str, Traffic]:
+    """Return how an application at rest has used each dependency for this many records."""
+    progressed_ms = now_ms() - 1000 * run.observer.quiet_s
+    return {
+        name: traffic_of(relay.exchanges(), since_ms=since_ms, records=records, progressed_ms=progressed_ms)
+        for name, relay in run.relays.items()
+    }
 
 
 def _services(run: CommandRun, known: Mapping[str, Service], earlier: CleanRun | None) -> dict[str, Service]:

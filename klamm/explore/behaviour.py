@@ -45,6 +45,8 @@ class Behaviour(NamedTuple):
     """The topics that it has both written and read, and the changelogs of its state stores."""
     empty_inputs: Sequence[str] = ()
     """The topics that it has read, but that had no records."""
+    one_partition_inputs: Sequence[str] = ()
+    """The inputs whose records are all in one partition."""
     groups: Mapping[str, list[str]] = {}
     """Its groups, each with the topics in which it has committed offsets."""
     write_counts: Mapping[str, int] = {}

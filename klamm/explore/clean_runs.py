@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -58,6 +59,8 @@ def conclude(run: Run, earlier: CleanRun | None) -> CleanRun:
         raise failure(run, f"--check fails without a fault: {check.error}")
     output[ROWS] = run.read_outside_output()
     inputs = [record for topic in behaviour.inputs for record in observer.records_of(topic)]
+    partitions = Counter(topic for topic, _ in {(each.topic, each.partition) for each in inputs})
+    behaviour = behaviour._replace(one_partition_inputs=[topic for topic, count in partitions.items() if count == 1])
     return CleanRun(behaviour, output, topics_in_order(run.cluster), run.cluster.report()["observations"], inputs)
 
 

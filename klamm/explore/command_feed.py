@@ -48,6 +48,12 @@ def _take(values: list[T], share: float = 1) -> list[T]:
     return taken
 
 
+def _take_all_but_one(values: list[T]) -> list[T]:
+    taken = values[:-1]
+    del values[:-1]
+    return taken
+
+
 class CommandFeed(Feed):
     def __init__(self, observer: Observer, sender: Sender, part_count: int) -> None:
         super().__init__(observer)
@@ -92,6 +98,17 @@ class CommandFeed(Feed):
             self._write(topic, _take(parts.later, share))
         self.sender.keeps_order = False
         self._send(_take(self.items.later, share))
+
+    def reserve_for_the_fault(self) -> None:
+        for parts in self._all:
+            if parts.later and len(parts.first) > 1:
+                parts.hold_back(len(parts.later) + 1)
+
+    def write_for_the_fault(self) -> None:
+        for topic, parts in self._records.items():
+            self._write(topic, _take_all_but_one(parts.later))
+        self.sender.keeps_order = False
+        self._send(_take_all_but_one(self.items.later))
 
     def write_last(self) -> None:
         for parts in self._all:

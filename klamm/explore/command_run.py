@@ -35,6 +35,8 @@ if TYPE_CHECKING:
 
 _SLOW_STEP_S: Final = 120.0
 """The time limit for the cluster's startup and for shell commands, unless `--start-timeout` is longer."""
+_SHORT_FETCHES: Final = {"klamm.fetch.max.wait.ms": "500"}
+"""This is the default of Java and librdkafka. KafkaJS waits 5 s and kafka-go 10 s, and each stop waits for that."""
 
 
 class Setup(NamedTuple):
@@ -62,7 +64,7 @@ def new_run(
         port=options.port,
         registry=options.registry,
         engine=options.engine,
-        config={**settings, **options.settings},
+        config={**(_SHORT_FETCHES if options.engine == "klamm" else {}), **settings, **options.settings},
         seed=_without_records(options.seed),
     )
     with cluster, contextlib.ExitStack() as stack:
@@ -221,6 +223,10 @@ class CommandRun(Run):
     def _watching(self) -> Iterator[None]:
         self.processes.restart_exited()
         yield
+
+    @property
+    def has_files(self) -> bool:
+        return self.workspace.has_state or self.workspace.has_durable_files
 
     def read_outside_output(self) -> Sequence[DecodedRecord]:
         return records_of_rows(self.workspace.read_rows())

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.explore.baseline import learn
 from klamm.explore.command_run import new_run
-from klamm.explore.search import OnProgress, Search, incomplete, judge_run
+from klamm.explore.search import Listener, Search, incomplete, judge_run
 from klamm.system import real_time
 from klamm.testing import ClusterError
 
@@ -34,7 +34,7 @@ def _await(futures: Sequence[Future[Any]]) -> None:
             each.result()
 
 
-def explore(options: Options, replay: Sequence[str], on_progress: OnProgress) -> Search:
+def explore(options: Options, replay: Sequence[str], listener: Listener) -> Search:
     """Search for bugs, or with `replay` run only the faults with these names. Raises ExploreError.
 
     After Ctrl-C, the search is returned as far as it has come.
@@ -60,9 +60,9 @@ def explore(options: Options, replay: Sequence[str], on_progress: OnProgress) ->
         search = Search(baseline, once, replay, deadline_s)
         pool.shutdown()
         pool = ThreadPoolExecutor(baseline.jobs)
-        on_progress(0, len(search.faults))
+        listener.on_progress(0, len(search.faults))
         try:
-            _await([pool.submit(search.work, on_progress) for _ in range(baseline.jobs)])
+            _await([pool.submit(search.work, listener) for _ in range(baseline.jobs)])
         except KeyboardInterrupt:
             if not search.outcomes:
                 raise

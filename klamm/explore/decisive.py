@@ -85,6 +85,21 @@ def passing_request(requests: Sequence[Request], record: DecodedRecord) -> Reque
     return found
 
 
+def delivery_count(requests: Sequence[Request], record: DecodedRecord) -> int:
+    """Count the fetches that have returned an input record."""
+    count = 0
+    positions: dict[tuple[int, int], int] = {}
+    for request in requests:
+        for fetch in request.content.fetches:
+            if (fetch.topic, fetch.partition) != (record.topic, record.partition):
+                continue
+            if fetch.offset is not None:  # a fetch session omits an offset that has not changed
+                positions[request.connection] = fetch.offset
+            if positions.get(request.connection, 0) <= record.offset < fetch.end:
+                count += 1
+    return count
+
+
 def _is_aborted(commit: Request, later: Sequence[Request]) -> bool:
     """Return whether an offset commit belongs to a transaction that has not been committed."""
     if commit.api != "TxnOffsetCommit":

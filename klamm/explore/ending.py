@@ -61,6 +61,8 @@ class Ended(NamedTuple):
     final: PhaseResult
     was_interrupted: bool = False
     """Whether the fault has stopped or killed the application, or has made it exit."""
+    last_start_ms: float = 0
+    """When the application was last started, apart from the ending's own restart."""
 
 
 class Ending:
@@ -87,13 +89,14 @@ class Ending:
         was_signalled = run.processes.was_signalled  # read before klamm itself stops the application
         self._send_further_input()
         unaided = self._wait_and_stop()
+        last_start_ms = run.observer.started_ms
         restarted = None
         if self._needs_restart(unaided):
             run.restart()
             restarted = self._wait_and_stop()
         was_interrupted = was_signalled or bool(run.processes.exits)
         facts = self._facts(unaided, restarted)
-        return Ended(facts, unaided, final=restarted or unaided, was_interrupted=was_interrupted)
+        return Ended(facts, unaided, restarted or unaided, was_interrupted, last_start_ms)
 
     def _send_further_input(self) -> None:
         """Send input after the fault, so that a hang shows.

@@ -58,6 +58,12 @@ class Feed:
     def write_later(self, share: float = 1) -> None:
         """Send what is left of the later part, or this share of it."""
 
+    def reserve_for_the_fault(self) -> None:
+        """Move one record of the first part to the later part, if the first part can spare it."""
+
+    def write_for_the_fault(self) -> None:
+        """Send the later part at once, except for one record that follows the fault."""
+
     def write_last(self) -> None:
         """Send all input that is left."""
 

@@ -6,9 +6,8 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.names import partition_names
-from klamm.explore.advice import Evidence, advice_for
-from klamm.explore.behaviour import has_jumped_to_the_end
-from klamm.explore.history import requests_of
+from klamm.explore.advice import Advice, advice_for
+from klamm.explore.evidence import Investigation
 from klamm.explore.output_facts import lacks_only_intermediate_values, shortage
 from klamm.explore.outputs import ROWS
 from klamm.explore.phrases import RecordJson, as_json, shown
@@ -32,7 +31,7 @@ class Outcome(NamedTuple):
     """A run with a fault, explained.
 
     - `action` says what klamm did, and `effect` what the application did.
-    - `advice` says what usually fixes a finding, or how to close a gap.
+    - `advice` has a finding's fix if `is_cause_known`, and else its usual causes. For a gap, it says how to close it.
     - `records` are the affected output records, and `output` the last lines that the application or the check printed.
     - `timeline` counts its seconds from the beginning of the run.
     - `new_topics` are the output topics that the clean runs have not written, such as one for dead letters.
@@ -52,6 +51,7 @@ class Outcome(NamedTuple):
     former_verdict: Verdict | None = None
     reason: Reason | None = None
     also: Sequence[Verdict] = ()
+    is_cause_known: bool = False
 
 
 class Explanation:
@@ -78,12 +78,14 @@ class Explanation:
         new_topics = {each.topic for each in self._difference.unknown}.difference(self._expectation.topics, [ROWS])
         # Earlier releases took the missing output of an application that commits rarely for a loss.
         was_called_lost = self._verdict is Verdict.STUCK and not self._run.behaviour.commits_promptly
+        advice = self._advice()
         return Outcome(
             fault=self._fault.name,
             verdict=self._verdict,
             action=f"klamm {self._fault.description}.",
             effect=" ".join([*self._exits(), self._effect(), *self._further_effects(), *self._doubts()]),
-            advice=self._advice(),
+            advice=advice.text,
+            is_cause_known=advice.is_cause_known,
             records=[as_json(record) for record in self._records[:_RECORDS_MAX]],
             output=self._output(),
             timeline=steps_of(self._run, self._verdict, traced, self._expectation),
@@ -249,35 +251,15 @@ class Explanation:
 
     # -- the advice --
 
-    def _advice(self) -> str:
+    def _advice(self) -> Advice:
         if self._verdict in FINDINGS:
-            return advice_for(self._verdict, self._evidence(), self._run.behaviour)
+            investigation = Investigation(self._run, self._fault, self._ended, self._expectation)
+            evidence = investigation.evidence(self._judgement, self._records, is_total=bool(self._wrong))
+            return advice_for(self._verdict, evidence, self._run.behaviour)
         if self._verdict is Verdict.UNKNOWN and self._ended.facts.output.may_be_merged:
             topic = self._records[0].topic
-            return f"Tell `klamm explore` which it is, with --totals {topic} or --events {topic}."
-        return ""
-
-    def _evidence(self) -> Evidence:
-        run = self._run
-        requests = requests_of(run.cluster, "Produce|EndTxn|Fetch")
-        writes = [each for each in requests if each.api == "Produce"]
-        ends = [each for each in requests if each.api == "EndTxn"]
-        always_skips = run.behaviour.starts_at_latest and not run.behaviour.committed and self._ended.was_interrupted
-        was_out_of_range = any("OFFSET_OUT_OF_RANGE" in each.errors for each in requests)
-        last_write_ms = max((each.time for each in writes), default=0)
-        last_end_ms = max((each.time for each in ends), default=0)
-        return Evidence(
-            kind=self._fault.kind,
-            was_interrupted=self._ended.was_interrupted,
-            keeps_exiting=self._judgement.reason is Reason.KEEPS_EXITING,
-            has_skipped=always_skips or was_out_of_range or has_jumped_to_the_end(run.cluster),
-            is_total=bool(self._wrong),
-            has_refused_write=any(each.errors for each in writes),
-            has_unanswered_write=any(each.content.expects_response and not each.has_response for each in writes),
-            is_idempotent=any(batch.producer_id >= 0 for each in writes for batch in each.content.batches),
-            has_failed_transaction=any(each.errors or not each.content.commits_transaction for each in ends),
-            has_open_transaction=run.behaviour.commits_in_transaction and last_write_ms > last_end_ms,
-        )
+            return Advice(f"Tell `klamm explore` which it is, with --totals {topic} or --events {topic}.")
+        return Advice()
 
 
 def _topics_of(records: Sequence[DecodedRecord]) -> str:

@@ -18,11 +18,15 @@ ITEMS: Final = "items"
 
 
 class Gap(NamedTuple):
-    """`subject` is one word, such as a fault's name or `input:TOPIC`. `remedy` says how to close the gap."""
+    """`subject` is one word, such as a fault's name or `input:TOPIC`. `remedy` says how to close the gap.
+
+    A gap `is_new` if klamm 0.3 did not report it. Earlier accept files cannot list it, so `--strict` allows it.
+    """
 
     subject: str
     reason: str
     remedy: str
+    is_new: bool = False
 
 
 def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: Options) -> Iterator[Gap]:
@@ -31,6 +35,15 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
         yield Gap(f"input:{topic}", "The application reads this topic, but it has no records.", remedy)
     for topic in sorted(options.seed.records.keys() - {*behaviour.inputs, *options.ignored}):
         yield Gap(f"input:{topic}", "The application has not read this topic of the seed.", "Check the topic's name.")
+    divided = {each.name for each in options.seed.topics if each.partitions > 1}
+    for topic in behaviour.one_partition_inputs:
+        if topic in divided:
+            yield Gap(
+                f"partitions:{topic}",
+                f"All records of {topic} are in one partition, so a bug that mixes up partitions cannot show.",
+                'Use further keys, or give a record its "partition".',
+                is_new=True,
+            )
     if not options.services:  # under pytest, klamm has chosen the ignored topics itself
         for topic in options.ignored:
             reason = f"The application keeps writing to {topic}, so klamm ignores that topic."
@@ -53,6 +66,7 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
             f"Even without a fault, {len(expectation.absent_items)} of {options.items} acknowledged items do not come "
             "out, so klamm cannot judge them.",
             "Unless the application filters or replaces them on purpose, it loses them or hangs.",
+            is_new=True,
         )
     if options.has_outside_output and not options.dependencies:
         yield Gap(

@@ -122,7 +122,8 @@ def _section(number: int, finding: FindingJson, topics: Mapping[str, str]) -> It
     yield f"<summary>{_badge(finding)} {escape(finding['fault'])}</summary>"
     # A browser opens the details when a link leads into them.
     yield f"<p id=finding-{number}>{escape(finding['action'])} {escape(finding['effect'])}</p>"
-    yield f"<p><b>Fix:</b> {escape(finding['advice'])}</p>"
+    label = "<b>Fix:</b> " if finding.get("is_cause_known") else ""
+    yield f"<p>{label}{escape(finding['advice'])}</p>"
     switch = f"all-{number}"
     steps = finding["timeline"]
     yield f"<input type=checkbox id={switch}> <label for={switch}>Show all {len(steps)} events</label>"

@@ -61,7 +61,9 @@ class Observer(ABC):
         self.progress = 0
         """A number that grows whenever the application commits, acknowledges or writes more."""
         self.measure_output: Callable[[Output], int] = record_count
-        self._started_ms = 0
+        self.started_ms = 0
+        """The wall time of the latest start."""
+        self.extra_patience_s = 0.0
         self._looked_ms = 0
         self._started_s = real_time.monotonic()
         self._changed_s = self._started_s
@@ -71,8 +73,8 @@ class Observer(ABC):
 
     def note_start(self, kept_groups: Iterable[str] = ()) -> None:
         """Forget what the former processes have done. A new process may use a new group."""
-        self._started_ms = now_ms()
-        self._looked_ms = self._started_ms
+        self.started_ms = now_ms()
+        self._looked_ms = self.started_ms
         self._started_s = real_time.monotonic()
         self.has_connected = False
         self.has_fetched = False
@@ -125,7 +127,7 @@ class Observer(ABC):
 
     def read_requests(self) -> None:
         """Note what the application has done since the last look."""
-        since_ms = max(self._looked_ms - _OVERLAP_MS, self._started_ms)
+        since_ms = max(self._looked_ms - _OVERLAP_MS, self.started_ms)
         self._looked_ms = now_ms()
         was_connected = self.has_connected
         was_working = self.is_working
@@ -152,7 +154,7 @@ class Observer(ABC):
 
     def fetches(self) -> list[Request]:
         """Return the fetches since the latest start."""
-        return requests_of(self.cluster, FETCHES, since=self._started_ms)
+        return requests_of(self.cluster, FETCHES, since=self.started_ms)
 
     def _positions(self) -> Iterator[PartitionOffset]:
         for group in sorted(self.groups):
@@ -205,14 +207,14 @@ class Observer(ABC):
             return self.running_s > max(self.options.start_timeout_s, startup_s)
         pauses_s = _PAUSE_FACTOR * (behaviour.pause_s + behaviour.commit_delay_s)
         # Twice the quiet time, so that an application that is merely at rest is recognized first.
-        patience_s = max(self.options.patience_s, pauses_s, 2 * self.options.quiet_s)
+        patience_s = max(self.options.patience_s, pauses_s, 2 * self.options.quiet_s) + self.extra_patience_s
         if self.running_s <= startup_s or self.idle_s <= patience_s:
             return False
         return self.idle_s > patience_s + _SESSION_S or not self._has_waited_to_join()
 
     def _has_waited_to_join(self) -> bool:
         """Return whether the group's coordinator has kept the application waiting since its latest progress."""
-        joins = requests_of(self.cluster, "JoinGroup", since=self._started_ms)
+        joins = requests_of(self.cluster, "JoinGroup", since=self.started_ms)
         latest = {(each.client_id, *each.groups): each for each in joins}  # the client has given up any earlier one
         if any(not each.has_response for each in latest.values()):
             return True

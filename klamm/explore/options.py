@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from klamm.control.seed import Seed
@@ -59,6 +59,9 @@ class Options(NamedTuple):
     patience_s: float = 15
     outage_s: float = 5
     budget_s: float = 0
+    is_quick: bool = False
+    failing: Collection[str] = ()
+    """The verdicts that fail the exploration. `lost` and `stuck` do so even if they are not listed."""
     stall_s: float | None = None
     """How long a dependency stays silent, if the user has given `--outage`."""
 

@@ -6,8 +6,6 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
-from klamm.explore.faults.fault import is_added_in_0_4
-from klamm.explore.gaps import ITEMS
 from klamm.explore.verdicts import FAILURES, FINDINGS, NOT_EXACTLY_ONCE, Verdict
 from klamm.system.nesting import parse_json
 from klamm.system.text_files import decode_text, read_limited
@@ -40,8 +38,7 @@ class Policy(NamedTuple):
             return True
         if subject == ORDER:
             return Verdict.REORDERED in self.fail_on
-        is_new_in_0_4 = is_new or subject == ITEMS or is_added_in_0_4(subject)
-        return self.is_strict and not is_new_in_0_4
+        return self.is_strict and not is_new
 
     def accepts(self, verdict: str | None, *faults: str) -> bool:
         return any((verdict, fault) in self.accepted for fault in faults)

@@ -7,15 +7,20 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from klamm.system import real_time
-
-if TYPE_CHECKING:
-    from klamm.explore.search import OnProgress
+from klamm.tuples import NamedTuple
 
 _INTERVAL_S: Final = 30.0
 _TICK_S: Final = 1.0
+
+
+class Display(NamedTuple):
+    """`update` gets the number of faults that are done, and their total. `write` prints some lines at once."""
+
+    update: Callable[[int, int], None]
+    write: Callable[[str], None]
 
 
 class ProgressLog:
@@ -35,16 +40,19 @@ class ProgressLog:
         now_s = real_time.monotonic()
         if now_s - self._written_s >= _INTERVAL_S:
             self._written_s = now_s
-            with contextlib.suppress(OSError):  # the reader may be gone
-                self._write(f"klamm explore: {self._state} ({now_s - self._began_s:.0f} s)")
+            self.write(f"klamm explore: {self._state} ({now_s - self._began_s:.0f} s)")
+
+    def write(self, text: str) -> None:
+        with contextlib.suppress(OSError):  # the reader may be gone
+            self._write(text)
 
 
-def on_standard_error() -> contextlib.AbstractContextManager[OnProgress]:
+def on_standard_error() -> contextlib.AbstractContextManager[Display]:
     return _bar() if sys.stderr.isatty() else _lines()
 
 
 @contextlib.contextmanager
-def _lines() -> Iterator[OnProgress]:
+def _lines() -> Iterator[Display]:
     log = ProgressLog(partial(print, file=sys.stderr, flush=True))
     is_over = threading.Event()
 
@@ -54,17 +62,20 @@ def _lines() -> Iterator[OnProgress]:
 
     threading.Thread(target=keep_writing, name="klamm-explore", daemon=True).start()
     try:
-        yield log.update
+        yield Display(log.update, log.write)
     finally:
         is_over.set()
 
 
 @contextlib.contextmanager
-def _bar() -> Iterator[OnProgress]:
+def _bar() -> Iterator[Display]:
     from rich.console import Console
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeElapsedColumn
 
     columns = "{task.description}", BarColumn(), MofNCompleteColumn(), TimeElapsedColumn()
     with Progress(*columns, console=Console(stderr=True), transient=True) as bar:
         task = bar.add_task("clean runs", total=None)
-        yield lambda done, total: bar.update(task, description="faults", completed=done, total=total)
+        yield Display(
+            update=lambda done, total: bar.update(task, description="faults", completed=done, total=total),
+            write=partial(bar.console.out, highlight=False),
+        )

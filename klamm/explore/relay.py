@@ -75,6 +75,16 @@ class Hold:
         """Discard what is held, and reset its connection in both directions. A hold that was never hit is disarmed."""
         self._relay._call(lambda: self._end(is_cut=True))
 
+    def respond(self, response: bytes) -> None:
+        """Discard the held request, send `response` in place of the server, and close the connection."""
+
+        def respond() -> None:
+            if self._link is not None:
+                self._link.respond(response)
+                self._link = None
+
+        self._relay._call(respond)
+
     def _count(self, number: int, data: bytes) -> None:
         """Count the exchange `number`, unless it has been counted. `data` is the newest part of its request."""
         if self._target is None and number > self._counted_up_to and self._after in data:
@@ -287,6 +297,7 @@ class _Link:
         self._exchange: _OpenExchange | None = None
         """The exchange that has no response yet."""
         self._closed_sides: set[_Side] = set()
+        self._has_responded = False
 
     def peer_of(self, side: _Side) -> _Side:
         return self._server if side is self.application else self.application
@@ -304,6 +315,11 @@ class _Link:
     def receive(self, source: _Side, event: bytes | _End) -> None:
         if self._is_ended:
             return
+        if self._has_responded:
+            if source is self.application and isinstance(event, _End):
+                self._end()
+                self.application.close()
+            return
         if isinstance(event, bytes):
             self._queued_bytes += len(event)
             if self._queued_bytes > _QUEUED_BYTES_MAX:
@@ -318,6 +334,24 @@ class _Link:
             self._held = None
             self.peer_of(source).write(data)
             self._drain()
+
+    def respond(self, response: bytes) -> None:
+        """Respond in place of the server, and discard all that the application sends until it closes the connection.
+
+        Closing at once would reset a connection with unread data, and the application could miss the response.
+        """
+        if self._is_ended:
+            return
+        self._has_responded = True
+        self._held = None
+        self._queue.clear()
+        if self._exchange is not None:
+            self._exchange.response_ms = real_time.time_ns() / 1e6
+        self._server.reset()
+        self.application.resume(_QUEUE_FULL)
+        self.application.resume(_PEER_FULL)
+        self.application.write(response)
+        self.application.half_close()
 
     def reset(self) -> None:
         self._end()

@@ -53,6 +53,15 @@ class Run(ABC):
         """Begin like `begin`, but if klamm can choose, write the first records before the application starts."""
         self.begin()
 
+    def begin_with_first_part(self) -> None:
+        """Begin, and let the application finish the first part of its input. `feed.write_for_the_fault` must follow.
+
+        The fault then meets several records at once, because an error at one may drop the others of its batch.
+        """
+        self.feed.reserve_for_the_fault()
+        self.begin()
+        self.settle()
+
     @abstractmethod
     def insert(self, topic: str, write: Callable[[], object]) -> bool:
         """Begin the run, and call `write` while some of the topic's input is still to come. Returns whether it has."""
@@ -66,6 +75,11 @@ class Run(ABC):
         """Let the block cause and end an outage. A test's own calls wait until it is over."""
         with self.processes.without_restarts():
             yield
+
+    @property
+    def has_files(self) -> bool:
+        """Whether the application has put a file into one of the run's directories."""
+        return False
 
     def read_outside_output(self) -> Sequence[DecodedRecord]:
         """Return the rows of `--output`."""

@@ -1,4 +1,4 @@
-"""The search, for the command and pytest alike: one run for each fault, and a second run for each finding."""
+"""The search, for the command and pytest alike: one run for each fault, and a second run for each failure."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.explore import faults
 from klamm.explore.ending import Ending, OutputParts
-from klamm.explore.faults.fault import Kind, is_added_in_0_4
+from klamm.explore.faults.fault import Kind
 from klamm.explore.faults.outages import pause
+from klamm.explore.faults.priority import is_quick, rank
 from klamm.explore.findings import Explanation, Outcome
 from klamm.explore.gaps import ITEMS, Gap, gaps_of_clean_runs
 from klamm.explore.options import ExploreError, Options
@@ -27,8 +28,16 @@ if TYPE_CHECKING:
 
 _SELF_EVIDENT: Final = (Verdict.REORDERED, Verdict.BLOCKED)
 """The findings that klamm has seen directly, so that they need no second run."""
-OnProgress = Callable[[int, int], None]
-"""Gets the number of faults that are done, and their total."""
+
+
+class Listener(NamedTuple):
+    """`on_progress` gets the number of faults that are done, and their total. `on_finding` gets each confirmed one."""
+
+    on_progress: Callable[[int, int], None] = lambda done, total: None
+    on_finding: Callable[[faults.Fault, Outcome], None] = lambda fault, outcome: None
+
+
+NO_LISTENER: Final = Listener()
 
 
 class Baseline(NamedTuple):
@@ -87,12 +96,13 @@ class Search:
         self.is_replay = bool(replay)
         self._deadline_s = deadline_s
         self.plan = faults.plan(baseline.behaviour, baseline.abilities, baseline.options)
-        self.faults = [self._named(name) for name in replay] or self.plan.usual
+        options = baseline.options
+        chosen = [each for each in self.plan.usual if not options.is_quick or is_quick(each, options.failing)]
+        self.faults = [self._named(name) for name in replay] or chosen
         """The faults that are tried in any case."""
         self._waiting = [_Task(place, fault) for place, fault in enumerate(self.faults)]
         if not replay:
-            # A fault that ends in `stuck` takes longest, so begin with those that most often do.
-            self._waiting.sort(key=lambda task: task.fault.odd_records == 0)
+            self._waiting.sort(key=lambda task: (not is_quick(task.fault, options.failing), rank(task.fault)))
             for fault in self.plan.deeper:
                 self._waiting.append(_Task(len(self._waiting), fault, is_deeper=True))
         self.is_interrupted = False
@@ -115,7 +125,7 @@ class Search:
         names = ", ".join(fault.name for fault in self.plan.usual) or "none"
         raise ExploreError(f"{option}: there is no fault {name} for this {subject}; its faults are {names}")
 
-    def work(self, on_progress: OnProgress | None = None) -> None:
+    def work(self, listener: Listener = NO_LISTENER) -> None:
         """Make runs until none is left."""
         while (task := self._take()) is not None:
             fault = task.fault
@@ -125,15 +135,16 @@ class Search:
                     self._outcomes[task.place] = outcome
                     if outcome.verdict in FAILURES:
                         self._failed.add(fault.name)
-                        if fault.base and not is_added_in_0_4(fault.name):  # that would leave new gaps
+                        if fault.base and not fault.is_new:  # that would leave new gaps
                             self._failed.add(fault.base)
             finally:
                 with self._changed:
                     self._running.remove(fault.name)
                     self._changed.notify_all()
-            if on_progress is not None:
-                done = len(self.outcomes)
-                on_progress(done, done + len(self.untried))
+            if outcome.verdict in FINDINGS and not self.is_replay:  # a replay prints all of it in a moment
+                listener.on_finding(fault, outcome)
+            done = len(self.outcomes)
+            listener.on_progress(done, done + len(self.untried))
 
     def _take(self) -> _Task | None:
         """Return the next fault. A harder form waits for its base, and is left out if that has found a bug."""
@@ -157,9 +168,9 @@ class Search:
                     self._skipped.append(task.fault)
 
     def _try(self, fault: faults.Fault) -> Outcome:
-        """Make a run, and repeat it if it has a finding. A verdict that does not come again is no finding."""
+        """Make a run, and repeat it if it has a finding that fails. One that does not come again is no finding."""
         first = self._conclusive(fault)
-        if self.is_replay or first.verdict not in FINDINGS or first.verdict in _SELF_EVIDENT:
+        if self.is_replay or not self._needs_confirmation(first):
             return first
         second = self._conclusive(fault)
         first = first._replace(also=[each for each in first.also if each in _SELF_EVIDENT or each in second.also])
@@ -167,12 +178,19 @@ class Search:
             has_hung = first.reason in (Reason.INPUT_UNREAD, Reason.NEEDED_THE_RESTART, Reason.INPUT_NOT_ACCEPTED)
             if has_hung and self._hangs_without_a_fault:
                 effect = f"{first.effect} It also gets stuck without any fault, once its input pauses."
-                return first._replace(effect=effect, advice="This fault may not be the cause. Fix that hang first.")
+                advice = "This fault may not be the cause. Fix that hang first."
+                return first._replace(effect=effect, advice=advice, is_cause_known=False)
             return first
         if second.verdict in _SELF_EVIDENT and first.verdict in second.also:
             return second
         effect = f"The first run's verdict was {first.verdict}, and the second's {second.verdict}."
         return first._replace(verdict=Verdict.UNCONFIRMED, effect=effect, advice="")
+
+    def _needs_confirmation(self, outcome: Outcome) -> bool:
+        if outcome.verdict not in FINDINGS or outcome.verdict in _SELF_EVIDENT:
+            return False
+        failing = (*FAILURES, *self.baseline.options.failing)
+        return any(each in failing and each not in _SELF_EVIDENT for each in (outcome.verdict, *outcome.also))
 
     @cached_property
     def _hangs_without_a_fault(self) -> bool:
@@ -212,16 +230,18 @@ class Search:
             if not self.is_replay or gap.subject.startswith(("output", ITEMS)):
                 yield gap
         yield from self._gaps_of_runs()
-        yield from (Gap(fault.name, *fault.obstacle) for fault in self.faults if fault.obstacle)
+        yield from (fault.gap(*fault.obstacle) for fault in self.faults if fault.obstacle)
         for fault in self.untried:
-            yield Gap(fault.name, "The search was interrupted.", "Let it run to its end.")
+            yield fault.gap("The search was interrupted.", "Let it run to its end.")
         for fault in self._skipped:
-            yield Gap(fault.name, "A simpler form of the fault has found a bug already.", "Fix that bug first.")
+            yield fault.gap("A simpler form of the fault has found a bug already.", "Fix that bug first.")
         if not self.is_replay:
             yield from self.plan.gaps
             yield from self._topics_without_faults()
+            yield from self._gaps_of_limits()
 
     def _gaps_of_runs(self) -> Iterator[Gap]:
+        by_name = self.plan.by_name
         required = {fault.name for fault in self.faults}
         for outcome in self.outcomes:
             # How many writes a run has depends on batching, so a deeper fault is not expected to strike each time.
@@ -231,24 +251,37 @@ class Search:
             remedy = outcome.advice or _REMEDIES[outcome.verdict]
             if outcome.verdict == Verdict.UNFINISHED and self.baseline.abilities.is_test:
                 remedy += " A test should start a command with cluster.run."
-            yield Gap(outcome.fault, outcome.effect, remedy)
+            gap = by_name[outcome.fault].gap(outcome.effect, remedy)
+            # A circuit breaker rightly diverts for a while, and klamm 0.3 let that pass with --strict.
+            yield gap._replace(is_new=True) if outcome.reason is Reason.STILL_DIVERTS else gap
 
     def _topics_without_faults(self) -> Iterator[Gap]:
-        subjects: dict[str, str] = {}
+        by_name = self.plan.by_name
+        gaps: dict[str, Gap] = {}
         for outcome in self.outcomes:
+            fault = by_name[outcome.fault]
             for topic in outcome.new_topics:
-                if is_added_in_0_4(outcome.fault):
-                    subjects.setdefault(topic, outcome.fault)
+                reason = f"The application writes {topic} only after a fault, so no fault has aimed at it."
+                remedy = "Add an input record that leads there, such as an invalid one."
+                if fault.is_new:
+                    gaps.setdefault(topic, fault.gap(reason, remedy))
                 else:
-                    subjects[topic] = f"topic:{topic}"
-        for topic, subject in sorted(subjects.items()):
-            reason = f"The application writes {topic} only after a fault, so no fault has aimed at it."
-            yield Gap(subject, reason, "Add an input record that leads there, such as an invalid one.")
+                    gaps[topic] = Gap(f"topic:{topic}", reason, remedy)
+        yield from (gaps[topic] for topic in sorted(gaps))
+
+    def _gaps_of_limits(self) -> Iterator[Gap]:
+        """Yield what `--quick` and the limits of the default search have left out."""
         done = {each.fault for each in self.outcomes}
-        left_out = (each for each in self.plan.deeper if not each.moment and each.name not in done)
-        for topic in dict.fromkeys(each.target for each in left_out if each.base not in self._failed):
-            reason = "By default, only three topics of each kind get faults."
-            yield Gap(f"topic:{topic}", reason, "Give `klamm explore` a --budget.")
+        left_out = [each for each in self.plan.deeper if each.name not in done and each.base not in self._failed]
+        yield from dict.fromkeys(each.limit for each in left_out if each.limit is not None)
+        if not self.baseline.options.is_quick:
+            return
+        remedy = "Run without --quick before a release."
+        for fault in self.plan.usual:
+            if fault not in self.faults:
+                yield Gap(fault.name, "--quick leaves these faults out.", remedy, is_new=True)
+        reason = "With --quick, a run ends with a restart only if output is missing."
+        yield Gap("restart", reason, remedy, is_new=True)
 
 
 _REMEDIES = {

@@ -18,13 +18,13 @@ _VALUES: Final = (
     "input", "items", "output", "check", "before", "jobs", "port", "engine", "start-timeout", "quiet", "patience",
     "outage", "budget",
 )  # fmt: skip
-_SWITCHES: Final = ("exactly-once", "strict", "registry")
+_SWITCHES: Final = ("exactly-once", "strict", "quick", "registry")
 _TABLES: Final = {"services": "service", "dependencies": "dependency", "env": "env", "override": "override"}
 """The tables, each with the option that takes one of its entries."""
 _LISTS: Final = ("ignore", "totals", "events", "fail-on")
 _KEYS: Final = ("command", *_LISTS, *_PATHS, *_VALUES, *_SWITCHES, *_TABLES)
-_NO_VARIABLES: Final = set(_KEYS) - {"totals", "events", "fail-on"}
-"""The keys that are a mistake below `[env]`. A file for klamm 0.3 may have the newer ones as variables."""
+_NO_VARIABLES: Final = set(_KEYS) - {"totals", "events", "fail-on", "quick"}
+"""The keys that are a mistake below `[env]`. A file for an earlier release may have the newer ones as variables."""
 
 
 def read_settings(path: Path) -> tuple[list[str], list[str]]:

@@ -99,17 +99,25 @@ def _decisive_request(
         return max(filter(None, writes), key=lambda each: each.time, default=None), "This write repeats a record."
     if verdict != Verdict.LOST or not records:
         return None, ""
-    between = [topic for topic in run.behaviour.internal if not is_changelog(topic)]
-    sources = decisive.sources_of(records, _records_in(run, run.behaviour.inputs), _records_in(run, between))
-    passed = [(request, each) for each in sources if (request := decisive.passing_request(requests, each))]
-    if not passed:
+    passed = passed_source(run, records, requests)
+    if passed is None:
         return None, ""
-    request, source = min(passed, key=lambda pair: (pair[0].time, pair[1].offset))
+    request, source = passed
     how = "This fetch skips" if request.api == "Fetch" else "This commit passes"
     return request, f"{how} offset {source.offset} of {source.topic}-{source.partition}, whose output is lost."
 
 
-def _records_in(run: Run, topics: Sequence[str]) -> list[DecodedRecord]:
+def passed_source(
+    run: Run, lost: Sequence[DecodedRecord], requests: Sequence[Request]
+) -> tuple[Request, DecodedRecord] | None:
+    """Return the first request that has passed the input of a lost record, and that input."""
+    between = [topic for topic in run.behaviour.internal if not is_changelog(topic)]
+    sources = decisive.sources_of(lost, records_in(run, run.behaviour.inputs), records_in(run, between))
+    passed = [(request, each) for each in sources if (request := decisive.passing_request(requests, each))]
+    return min(passed, key=lambda pair: (pair[0].time, pair[1].offset), default=None)
+
+
+def records_in(run: Run, topics: Sequence[str]) -> list[DecodedRecord]:
     """Return the records of some topics, with the names that the requests of this run have."""
     observer = run.observer
     return [each._replace(topic=observer.actual(topic)) for topic in topics for each in observer.records_of(topic)]

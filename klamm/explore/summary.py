@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, NotRequired, TypedDict, cast
 from klamm.explore.gaps import Gap
 from klamm.explore.outputs import ROWS
 from klamm.explore.policy import ORDER, UNTESTED, Policy
-from klamm.explore.verdicts import FAILURES, FINDINGS, Reason, Verdict
+from klamm.explore.verdicts import FAILURES, FINDINGS, Verdict
 
 if TYPE_CHECKING:
+    from klamm.explore.faults import Fault
     from klamm.explore.findings import Outcome
     from klamm.explore.phrases import RecordJson
     from klamm.explore.search import Search
@@ -38,6 +39,7 @@ class FindingJson(RunJson):
     also: Sequence[Verdict]
     action: str
     advice: str
+    is_cause_known: bool
     records: Sequence[RecordJson]
     output: Sequence[str]
     is_accepted: bool
@@ -73,7 +75,7 @@ def summarize(search: Search, policy: Policy, replay_of: Callable[[str], str]) -
     found = sorted(
         (each for each in outcomes if each.verdict in FINDINGS), key=lambda each: FINDINGS.index(each.verdict)
     )
-    findings = [_finding(each, faults[each.fault].base, policy, replay_of(each.fault)) for each in found]
+    findings = [finding_of(faults[each.fault], each, policy, replay_of(each.fault)) for each in found]
     gaps = list(_gaps(search, policy, findings))
     return {
         "inputs": baseline.behaviour.inputs,
@@ -88,9 +90,11 @@ def summarize(search: Search, policy: Policy, replay_of: Callable[[str], str]) -
     }
 
 
-def _finding(outcome: Outcome, base: str, policy: Policy, replay: str) -> FindingJson:
+def finding_of(fault: Fault, outcome: Outcome, policy: Policy, replay: str) -> FindingJson:
     def accepts(verdict: Verdict | None) -> bool:
-        return policy.accepts(verdict, outcome.fault, base)  # a fault's harder forms show the same bug
+        return policy.accepts(
+            verdict, fault.name, fault.base, *fault.relatives
+        )  # a fault's harder forms show the same bug
 
     is_accepted = accepts(outcome.verdict) or accepts(outcome.former_verdict)
     unaccepted = [each for each in outcome.also if not accepts(each)]
@@ -103,6 +107,7 @@ def _finding(outcome: Outcome, base: str, policy: Policy, replay: str) -> Findin
         "action": outcome.action,
         "effect": outcome.effect,
         "advice": outcome.advice,
+        "is_cause_known": outcome.is_cause_known,
         "records": outcome.records,
         "output": outcome.output,
         "timeline": _timeline(outcome),
@@ -127,14 +132,10 @@ def _gaps(search: Search, policy: Policy, findings: Sequence[FindingJson]) -> It
     for run in search.outcomes:
         if any(policy.fails_for(each) and not policy.accepts(each, run.fault) for each in run.also):
             failed.add(run.fault)
-    # A circuit breaker rightly diverts for a while, and klamm 0.3 let that pass with --strict.
-    diverting = {run.fault for run in search.outcomes if run.reason is Reason.STILL_DIVERTS}
-    for subject, reason, remedy in gaps:
+    for subject, reason, remedy, is_new in gaps:
         # Whoever accepts a loss also accepts a doubt about it.
         is_accepted = subject in skipped or policy.accepts(UNTESTED, subject) or policy.accepts(Verdict.LOST, subject)
-        is_failure = (
-            subject in failed or policy.fails_for_gap(subject, is_new=subject in diverting)
-        ) and not is_accepted
+        is_failure = (subject in failed or policy.fails_for_gap(subject, is_new=is_new)) and not is_accepted
         yield GapJson(subject=subject, reason=reason, remedy=remedy, is_accepted=is_accepted, is_failure=is_failure)
 
 

@@ -4,15 +4,22 @@ from __future__ import annotations
 
 import textwrap
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from typing import Final
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
 
 from klamm.explore.outputs import ROWS
 from klamm.explore.phrases import ERROR_LINE, record_text
-from klamm.explore.summary import FindingJson, RunJson, Summary
+from klamm.explore.search import Listener
+from klamm.explore.summary import FindingJson, RunJson, Summary, finding_of
 from klamm.explore.verdicts import FINDINGS, Verdict
 from klamm.system.humanize import counted
 from klamm.system.plain_text import plain
+
+if TYPE_CHECKING:
+    from klamm.explore.faults import Fault
+    from klamm.explore.findings import Outcome
+    from klamm.explore.policy import Policy
+    from klamm.explore.progress import Display
 
 _WIDTH: Final = 100
 _RECORDS_SHOWN: Final = 3
@@ -32,6 +39,22 @@ def report(summary: Summary, *, has_timelines: bool, option: str = "--replay") -
     for subjects, explanation in grouped_gaps(summary):
         lines += [*_wrapped(f"Not tested: {subjects}", ""), *_wrapped(explanation, "  ")]
     return "".join(f"{plain(line)}\n" for line in [*lines, "", totals(summary)])
+
+
+def announcing(display: Display, policy: Policy, replay_of: Callable[[str], str]) -> Listener:
+    """Return a listener that shows the search's progress, and each finding as soon as it is confirmed."""
+
+    def on_finding(fault: Fault, outcome: Outcome) -> None:
+        display.write(_announcement(finding_of(fault, outcome, policy, replay_of(fault.name))))
+
+    return Listener(display.update, on_finding)
+
+
+def _announcement(finding: FindingJson) -> str:
+    """Describe a finding while the search goes on: a failure in full, and a note in one line."""
+    title, *details = _explanation(finding)
+    lines = [f"klamm explore: found {title}", *details] if finding["is_failure"] else [f"klamm explore: note: {title}"]
+    return "\n".join(map(plain, lines))
 
 
 def _runs_with_timelines(summary: Summary) -> Iterator[str]:
@@ -124,7 +147,8 @@ def _explanation(finding: FindingJson) -> Iterator[str]:
     if len(finding["records"]) > _RECORDS_SHOWN:
         yield "    ..."
     yield from _last_error(finding)
-    yield from _wrapped(f"Fix: {finding['advice']}", "  ")
+    label = "Fix: " if finding["is_cause_known"] else ""
+    yield from _wrapped(f"{label}{finding['advice']}", "  ")
     yield f"  Replay: {finding['replay']}"
 
 

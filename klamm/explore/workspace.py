@@ -91,6 +91,10 @@ class Workspace:
         """Whether the application has put a file into a state directory."""
         return any(files for _, _, files in os.walk(self._directory / "state"))
 
+    @property
+    def has_durable_files(self) -> bool:
+        return any(files for _, _, files in os.walk(self._directory / "run"))
+
     def empty_state(self) -> None:
         shutil.rmtree(self._directory / "state")
 

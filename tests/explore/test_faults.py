@@ -1,8 +1,16 @@
 """The table of faults fits the shape of an application, and names what it cannot try."""
 
+import json
+import sqlite3
+import uuid
+
+import pytest
+
 from klamm.explore.faults import plan
-from klamm.explore.faults.odd_fields import odd_copies
+from klamm.explore.faults.odd_fields import copies_of
 from klamm.explore.options import Options
+from klamm.explore.relay import Exchange
+from klamm.explore.traffic import Protocol, Traffic, traffic_of
 from tests.explore.examples import BILLING, COMMAND
 
 PRODUCER = BILLING._replace(inputs=[], committed=[], groups={}, commit_count=0, is_member=False)
@@ -74,7 +82,7 @@ def test_a_function_under_pytest_gets_no_signals():
 
 def test_a_dependency_gets_faults_only_if_the_application_uses_it():
     options = Options(dependencies={"db": ("localhost", 5432), "cache": ("localhost", 6379)})
-    usual, _, gaps = planned(options=options, requests_per_record={"db": 1, "cache": 0})
+    usual, _, gaps = planned(options=options, traffic={"db": Traffic(1), "cache": Traffic(0)})
     kinds = ["dependency-down", "dependency-stall", "cut-request", "cut-response"]
     assert usual - planned()[0] == at("db", [*kinds, "kill-before-request", "kill-after-request"])
     assert gaps == {"dependency-down:cache": "Give it {cache} as the address."}
@@ -88,7 +96,7 @@ def test_compaction_needs_keys():
 def test_each_write_and_request_of_one_record_fails_by_default():
     options = Options(input="send", items=3, dependencies={"db": ("localhost", 5432)})
     behaviour = BILLING._replace(write_counts={"invoices": 6})
-    faults = plan(behaviour, COMMAND._replace(requests_per_record={"db": 3}), options)
+    faults = plan(behaviour, COMMAND._replace(traffic={"db": Traffic(3)}), options)
     usual, deeper = ({each.name for each in part} for part in (faults.usual, faults.deeper))
     assert {"refused-write:invoices@2", "cut-request:db@2", "cut-request:db@3"} <= usual - deeper
     assert {"refused-write:invoices@3", "cut-request:db@4"} <= deeper - usual
@@ -126,9 +134,87 @@ def test_one_partition_is_refused_only_if_the_application_writes_several():
     assert planned(batches)[2] == {"refused-partition:invoices-0": "Create the topic with two."}
 
 
-def test_each_field_of_a_json_object_is_odd_once():
-    assert odd_copies(b'{"id": 1, "by": {"name": "ann"}}') == [
+def at_the_database(traffic, **options):
+    """Return the usual faults at a dependency, and the gaps of those that need a budget."""
+    options = Options(dependencies={"db": ("localhost", 5432)}, **options)
+    faults = plan(BILLING, COMMAND._replace(traffic={"db": traffic}), options)
+    usual = {each.name: each for each in faults.usual if each.target == "db"}
+    return usual, {each.limit.subject for each in faults.deeper if each.limit} | {each.subject for each in faults.gaps}
+
+
+def test_each_request_of_a_long_transaction_fails_or_is_a_gap():
+    usual, gaps = at_the_database(Traffic(8, 16))
+    cut = {name.partition("@")[2] for name in usual if name.startswith("cut-request")}
+    assert (cut, gaps) == ({"", "1", "2", "3", "4", "5", "6", "7", "16"}, set())
+    assert "kill-after-request:db@5" in usual  # klamm 0.4 aimed there
+    assert [usual[f"cut-request:db@{nth}"].is_new for nth in (4, 5, 16)] == [False, True, True]
+    assert at_the_database(Traffic(12, 24))[1] == {"requests:db"}
+    usual, gaps = at_the_database(Traffic(8, 16, is_polled=True))
+    assert "cut-request:db@6" not in usual and gaps == {"requests:db"}
+
+
+def test_only_plain_http_gets_an_error_status():
+    assert {"error-status:db", "error-status:db@1"} <= at_the_database(Traffic(2, protocol=Protocol.HTTP_1))[0].keys()
+    for protocol, expected in (Protocol.TLS_OR_HTTP_2, {"error-status:db"}), (Protocol.OTHER, set()):
+        usual, gaps = at_the_database(Traffic(2, protocol=protocol))
+        assert "error-status:db" not in usual and gaps == expected
+
+
+@pytest.mark.parametrize(
+    ("first_request", "times_ms", "expected"),
+    [
+        (b"POST /charges HTTP/1.1\r\nHost", [0, 1000, 1010], Traffic(1, 2, protocol=Protocol.HTTP_1)),
+        (b"\x16\x03\x01", [0, 1000, 1010, 1020, 1030], Traffic(2, 4, protocol=Protocol.TLS_OR_HTTP_2)),
+        (b"GET key\r\n", [0, 1000, 3000], Traffic(1, 2, is_polled=True)),
+    ],
+)
+def test_the_traffic_shows_the_requests_for_a_record_and_any_polling(first_request, times_ms, expected):
+    exchanges = [Exchange(time_ms, time_ms + 1, first_request) for time_ms in times_ms]
+    assert traffic_of(exchanges, since_ms=1000, records=2, progressed_ms=1100) == expected
+
+
+def test_work_without_a_group_gets_a_second_instance():
+    assert planned(works_without_group=True)[0] - planned()[0] == {"second-instance"}
+    assert "second-instance" in planned(works_without_group=True, holds_back=False)[2]
+
+
+def test_each_field_of_a_json_object_is_invalid_once():
+    assert copies_of(b'{"id": 1, "by": {"name": "ann"}}').values[:2] == [
         b'{"id": "zzz", "by": {"name": "ann"}}',
         b'{"id": 1, "by": {"name": "zzz"}}',
     ]
-    assert [odd_copies(value) for value in (None, b"\xff", b"[1]")] == [[], [], []]
+    assert [copies_of(value).values for value in (None, b"\xff", b"[1]")] == [[], [], []]
+
+
+def test_each_field_has_a_value_that_passes_a_validator_but_not_a_database():
+    ann = "6f1c2a52-8a0e-4c53-9d6b-0d5c1f3e7a11"
+    order = {"orderId": "order-1", "name": "ann", "user": ann, "items": [{"cups": 1}]}
+    database = sqlite3.connect(":memory:")
+    database.execute(
+        f"""CREATE TABLE orders (id PRIMARY KEY CONSTRAINT id CHECK (length(id) <= 255),
+            name CONSTRAINT name CHECK (length(name) <= 255), user CONSTRAINT user CHECK (user = '{ann}'),
+            cups CONSTRAINT cups CHECK (cups < 2147483648))"""
+    )
+    refused = []
+    for copy in [order, *map(json.loads, copies_of(json.dumps(order).encode()).values)]:
+        try:
+            row = (copy["orderId"], copy["name"], str(uuid.UUID(copy["user"])), int(copy["items"][0]["cups"]))
+        except (ValueError, TypeError):
+            continue
+        if not database.execute("SELECT 1 FROM orders WHERE id = ?", row[:1]).fetchone():
+            try:
+                database.execute("INSERT INTO orders VALUES (?, ?, ?, ?)", row)
+            except sqlite3.IntegrityError as error:
+                refused.append(str(error).rpartition(" ")[2])
+    database.close()
+    assert refused == ["id", "name", "user", "cups"]
+
+
+def test_the_fields_and_values_that_get_no_odd_copy_are_gaps():
+    wide = json.dumps({f"field{number}": number for number in range(13)}).encode()
+    assert [*planned(BILLING._replace(first_values={"orders": wide}))[2]] == ["fields:orders"]
+    assert [*planned(BILLING._replace(first_values={"orders": b"plain"}))[2]] == ["odd-field:orders"]
+
+
+def test_a_commit_that_comes_later_than_a_write_can_be_held_is_a_gap():
+    assert [*planned(BILLING._replace(commit_delay_s=30))[2]] == ["early-commits"]

@@ -86,20 +86,40 @@ def test_the_verdict(facts, expected):
     assert [verdict, *reasons, *also] == expected.split()
 
 
+REFUSED = Evidence(Kind.REFUSED_WRITE, has_refused_write=True, has_given_up_input=True)
+
+
 @pytest.mark.parametrize(
     ("verdict", "evidence", "expected"),
     [
-        ("lost", Evidence(Kind.REFUSED_WRITE, has_refused_write=True), "Check the result of every write"),
-        ("lost", Evidence(Kind.REFUSED_WRITE, has_refused_write=True, was_interrupted=True), "Commit an offset only"),
-        ("lost", Evidence(Kind.REFUSED_WRITE, has_refused_write=True, has_failed_transaction=True), "go back"),
-        ("lost", Evidence(Kind.BROKER_DOWN, was_interrupted=True, is_total=True), "Keep the state"),
+        ("lost", REFUSED, "Do not commit the input if its write has failed"),
+        ("lost", REFUSED._replace(was_interrupted=True), "Commit an offset only"),
+        ("lost", REFUSED._replace(has_failed_transaction=True), "go back"),
+        ("lost", Evidence(Kind.ERROR_STATUS, has_given_up_input=True), "until its call to the dependency"),
         ("lost", Evidence(Kind.BROKER_DOWN, was_interrupted=True, has_skipped=True), "earliest"),
-        ("lost", Evidence(Kind.BROKER_DOWN), "has not seen why"),
-        ("stuck", Evidence(Kind.BROKER_DOWN, keeps_exiting=True), "after each restart"),
-        ("stuck", Evidence(Kind.LOST_RESPONSE), "either retry or exit"),
+        ("stuck", Evidence(Kind.GARBAGE), "Get past a record that cannot be parsed"),
+        ("read_aborted", Evidence(Kind.ABORTED_RECORD, reads_uncommitted=True), "Read only committed"),
         ("duplicated", Evidence(Kind.BROKER_DOWN, has_unanswered_write=True), "idempotent"),
-        ("duplicated", Evidence(Kind.LOST_RESPONSE, has_unanswered_write=True, is_idempotent=True), "At-least-once"),
     ],
 )
-def test_the_advice_follows_the_evidence(verdict, evidence, expected):
-    assert expected in advice_for(Verdict(verdict), evidence, BILLING)
+def test_a_cause_that_the_evidence_shows_has_a_fix(verdict, evidence, expected):
+    advice = advice_for(Verdict(verdict), evidence, BILLING)
+    assert expected in advice.text and advice.is_cause_known
+
+
+@pytest.mark.parametrize(
+    ("verdict", "evidence", "expected"),
+    [
+        ("lost", REFUSED._replace(has_given_up_input=False), "ignored or only logged"),
+        ("lost", Evidence(Kind.KILL_BEFORE_WRITE, was_interrupted=True, was_redelivered=True), "second delivery"),
+        ("lost", Evidence(Kind.BROKER_DOWN, was_interrupted=True, is_total=True), "only in memory"),
+        ("stuck", Evidence(Kind.BROKER_DOWN, keeps_exiting=True), "after each restart"),
+        ("stuck", Evidence(Kind.LOST_RESPONSE), "loop, task or thread"),
+        ("read_aborted", Evidence(Kind.ABORTED_RECORD), "client library"),
+        ("duplicated", Evidence(Kind.LOST_RESPONSE, has_unanswered_write=True, is_idempotent=True), "at-least-once"),
+        ("blocked", Evidence(Kind.DEPENDENCY_STALL), "no timeout"),
+    ],
+)
+def test_any_other_finding_has_only_usual_causes(verdict, evidence, expected):
+    advice = advice_for(Verdict(verdict), evidence, BILLING)
+    assert expected in advice.text and advice.text.startswith("Usual causes: ") and not advice.is_cause_known

@@ -121,6 +121,7 @@ def test_a_bad_file_is_explained(capsys, content, message):
         (["--output", " "], "--output needs a command"),
         (["--budget", "long"], "--budget must be above 0"),
         (["--budget", "1m", "--replay", "broker-down"], "--budget has no effect with --replay"),
+        (["--budget", "1m", "--quick"], "pass only one of them"),
         (["--outage", 0], "--outage must be above 0"),
         (["--jobs", 2, "--port", 9092], "--jobs cannot be above 1"),
         (["--service", "python app.py"], "--service must have the form NAME=COMMAND"),
@@ -152,9 +153,9 @@ def test_a_command_is_needed(capsys):
 
 def test_the_abbreviations_of_earlier_releases_work():
     Path("seed.toml").write_text('[[topics]]\nname = "orders"\n')
-    values = ["seed.toml", "9", "check", "clear", "ticks", "num.partitions=3", "kafka"]
-    short = ["--se", "--st", "--c", "--b", "--i", "--o", "--en"]
-    long = ["--seed", "--start-timeout", "--check", "--before", "--ignore", "--override", "--engine"]
+    values = ["seed.toml", "9", "check", "clear", "ticks", "num.partitions=3", "kafka", "7"]
+    short = ["--se", "--st", "--c", "--b", "--i", "--o", "--en", "--qui"]
+    long = ["--seed", "--start-timeout", "--check", "--before", "--ignore", "--override", "--engine", "--quiet"]
     first, second = (options_of(*map("{}={}".format, names, values), "--", "app") for names in (short, long))
     assert first == second and first.start_timeout_s == 9
 

@@ -215,3 +215,16 @@ def test_closing_discards_what_is_held_and_frees_the_port(relay, connect):
 def test_a_server_that_cannot_be_reached_resets_the_application():
     with contextlib.closing(Relay("127.0.0.1", free_port())) as relay:
         assert_refused(relay.port)
+
+
+def test_a_response_in_place_of_the_server_arrives_although_the_request_goes_on(relay, connect):
+    application, server = connect()
+    held = relay.hold("request")
+    application.sendall(b"headers")
+    wait_until(lambda: held.is_hit)
+    held.respond(b"unavailable")
+    application.sendall(bytes(3 << 20))
+    assert read(application, 100) == b"unavailable"
+    with pytest.raises(ConnectionResetError):
+        server.recv(1)
+    exchange(*connect())

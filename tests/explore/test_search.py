@@ -11,7 +11,8 @@ from klamm.explore.findings import Outcome
 from klamm.explore.options import ExploreError, Options
 from klamm.explore.outputs import Expectation
 from klamm.explore.progress import ProgressLog
-from klamm.explore.search import Baseline, Search
+from klamm.explore.search import Baseline, Listener, Search
+from klamm.explore.traffic import Protocol, Traffic
 from klamm.explore.verdicts import Reason
 from tests.explore.examples import BILLING, COMMAND, record, run_command
 
@@ -182,7 +183,7 @@ def test_an_output_command_without_rows_is_a_gap():
 
 def test_output_outside_kafka_without_a_dependency_is_a_gap():
     def gaps(**options):
-        abilities = COMMAND._replace(requests_per_record={"db": 1})
+        abilities = COMMAND._replace(traffic={"db": Traffic(1)})
         return gaps_of(searched({}, baseline=BASELINE._replace(options=Options(**options), abilities=abilities))[0])
 
     assert [*gaps(check="true")] == ["dependencies"]
@@ -264,3 +265,79 @@ def test_further_input_that_becomes_dead_letters_does_not_fail_earlier_settings(
     search = Search(BASELINE, lambda fault: Outcome(fault.name, "unfinished", "", "", reason=Reason.STILL_DIVERTS), ())
     search.work()
     assert run_command(["--strict", "--", "app"], lambda *_: search) == 0
+
+
+def with_options(**options):
+    return BASELINE._replace(options=Options(**options))
+
+
+def test_the_faults_of_a_quick_search_come_first_in_a_whole_one_and_the_others_are_gaps():
+    quick, quick_runs = searched({}, baseline=with_options(is_quick=True))
+    _, runs = searched({})
+    assert runs[0] == REFUSED and len(quick_runs) < len(runs) / 3
+    # Without --quick, this fault waits for its simpler form.
+    assert [name for name in quick_runs if name != "kill-after-commit@last"] == runs[: len(quick_runs) - 1]
+    assert gaps_of(quick).keys() == {*runs, "restart"} - {*quick_runs}
+
+
+def test_a_quick_search_looks_for_duplicates_only_if_they_fail():
+    assert "kill-after-write:invoices" not in searched({}, baseline=with_options(is_quick=True))[1]
+    failing = with_options(is_quick=True, failing=["duplicated"])
+    assert "kill-after-write:invoices" in searched({}, baseline=failing)[1]
+
+
+def test_only_a_finding_that_fails_needs_a_second_run():
+    script = {REFUSED: "duplicated"}
+    assert searched(script)[1].count(REFUSED) == 1
+    assert searched(script, baseline=with_options(failing=["duplicated"]))[1].count(REFUSED) == 2
+
+
+def test_a_finding_is_announced_before_the_next_fault_but_not_before_it_is_confirmed():
+    events = []
+
+    def once(fault):
+        events.append(fault.name)
+        is_found = fault.name == REFUSED or (fault.name == "garbage:orders" and events.count(fault.name) == 1)
+        return Outcome(fault.name, "lost" if is_found else "passed", "", "")
+
+    Search(BASELINE, once, ()).work(Listener(on_finding=lambda fault, _: events.append(f"found {fault.name}")))
+    assert events[:3] == [REFUSED, REFUSED, f"found {REFUSED}"] and "found garbage:orders" not in events
+
+
+def test_the_gaps_of_this_release_do_not_fail_earlier_settings(tmp_path):
+    behaviour = BILLING._replace(write_counts={"invoices": 12}, commit_delay_s=30, first_values={"orders": b"plain"})
+    traffic = {"db": Traffic(12, 24, protocol=Protocol.HTTP_1)}
+    options = Options(input="send", items=2, dependencies={"db": ("localhost", 80)})
+    abilities = COMMAND._replace(traffic=traffic, works_without_group=True)
+    script = dict.fromkeys(["second-instance", "error-status:db", "cut-request:db@7"], "not_reached")
+    search, _ = searched(script, baseline=BASELINE._replace(options=options, behaviour=behaviour, abilities=abilities))
+    assert gaps_of(search).keys() >= {*script, "writes:invoices", "requests:db", "early-commits", "odd-field:orders"}
+    accepted = tmp_path / "accepted"
+    accepted.write_text("untested concurrent-items")  # klamm 0.4 had this gap too
+    assert run_command(["--strict", "--accept", accepted, "--", "app"], lambda *_: search) == 0
+    assert run_command(["--fail-on", "untested", "--accept", accepted, "--", "app"], lambda *_: search) == 1
+    quick, _ = searched({}, baseline=with_options(is_quick=True))
+    assert run_command(["--strict", "--", "app"], lambda *_: quick) == 0
+
+
+def test_an_accepted_loss_at_a_dependency_covers_its_error_status(tmp_path):
+    abilities = COMMAND._replace(traffic={"api": Traffic(1, protocol=Protocol.HTTP_1)})
+    baseline = with_options(dependencies={"api": ("localhost", 80)})._replace(abilities=abilities)
+    search, _ = searched({"error-status:api": "lost", "cut-request:api": "lost"}, baseline=baseline)
+    assert [each.fault for each in search.outcomes if each.verdict == "lost"] == ["cut-request:api", "error-status:api"]
+    (tmp_path / "accepted").write_text("lost cut-request:api")
+    assert run_command(["--accept", tmp_path / "accepted", "--", "app"], lambda *_: search) == 0
+
+
+def test_fix_is_printed_only_for_a_known_cause(capsys, tmp_path):
+    def once(fault):
+        is_known = fault.name == REFUSED
+        return Outcome(
+            fault.name, "lost", "", "", "Check it." if is_known else "Usual causes.", is_cause_known=is_known
+        )
+
+    (search := Search(BASELINE, once, [REFUSED, "broker-down"])).work()
+    run_command(["--html", tmp_path / "found.html", "--", "app"], lambda *_: search)
+    output = capsys.readouterr().out
+    assert "\n  Fix: Check it.\n" in output and "\n  Usual causes.\n" in output
+    assert (tmp_path / "found.html").read_text().count("Fix:") == 1

@@ -1,7 +1,7 @@
 """Lists the applications, their planted bugs, and the findings that count as finding each bug.
 
 An application runs without its bugs if it gets the argument `--fixed`. Its source marks each bug with `Bug: NAME`.
-The bugs were chosen before `klamm explore` first ran on them. Do not change or remove one because it is missed.
+Do not change or remove a bug because it is missed.
 """
 
 from __future__ import annotations
@@ -132,6 +132,10 @@ APPLICATIONS = (
         # Each run has its own database, so the runs can overlap although there is a check.
         options=("--check", shlex.join(_python(APPS / "warehouse_check.py")), "--jobs", "4"),
         bugs=(Bug("commit-before-work", ("lost",), ("kill-after-commit",)), _CRASH_AT_TOMBSTONE, _FATAL_COMMIT_ERROR),
+    ),
+    Application(
+        "confluent-workers", "workers.py", _python, "orders-one-partition.toml",
+        bugs=(Bug("commit-overtakes-slow-record", ("lost",), ("kill-after-commit",)),),
     ),
     Application(
         "aiokafka-receipts", "receipts.py", _python, "orders.toml",

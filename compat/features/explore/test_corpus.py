@@ -33,7 +33,13 @@ def test_a_sink_loses_rows_while_postgresql_is_down():
     assert findings == [("lost", "dependency-down:postgres")], result["output"]
 
 
-@pytest.mark.soak("explores all twenty applications")
+def test_the_commit_of_the_last_record_overtakes_a_slow_one():
+    workers = next(each for each in APPLICATIONS if each.name == "confluent-workers")
+    result = explore(["--replay", "kill-after-commit@last", *workers.arguments(fixed=False)])
+    assert [finding["verdict"] for finding in result["report"]["findings"]] == ["lost"], result["output"]
+
+
+@pytest.mark.soak("explores all applications")
 @pytest.mark.needs(*{program for application in APPLICATIONS for program in application.needs})
 @pytest.mark.timeout(TIMEOUT_S * len(APPLICATIONS))
 @pytest.mark.parametrize("subcommand", ["bugs", "corrected"])

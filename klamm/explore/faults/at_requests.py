@@ -10,11 +10,9 @@ from klamm.explore import instances
 from klamm.explore.behaviour import JOINS
 from klamm.explore.command_run import CommandRun
 from klamm.explore.history import (
-    abort_transactions,
     add_event,
     now_ms,
     requests_of,
-    transactional_ids,
     transactional_inits,
 )
 from klamm.system import real_time
@@ -36,13 +34,12 @@ LATER: Final = 0
 """Stands for the number of a request that comes after the application has finished a first part of its work."""
 _STALL_S: Final = 1.5
 """How much longer than in the clean run a held write gives the application time to commit."""
-_STALL_MAX_S: Final = 10.0
-_STOPPING_S: Final = 1.0
+STALL_MAX_S: Final = 10.0
+"""A write that is held for longer would run into the timeouts of clients, which is another fault."""
+STOPPING_S: Final = 1.0
 """How long an application gets to react to a signal, a rebalance or items before klamm lets its held request pass."""
 HEARTBEAT_S: Final = 4.0
 """A little more than the interval at which common clients send heartbeats."""
-_HAND_OVER_S: Final = 0.2
-"""How long a client library gets to pass fetched records on to the application."""
 _ABORT_S: Final = 11.0
 """A little more than the interval at which Kafka looks for transactions that have timed out."""
 
@@ -64,10 +61,11 @@ def begin_with(run: Run, aim: Aim, action: FaultAction, **keys: Any) -> Rule | N
     else:
         keys["nth"] = aim.nth
     if follows_first_part:
-        run.begin()
-        run.settle()
+        run.begin_with_first_part()
     rule = run.rules.add(action, **aim.keys, **keys)
-    if not follows_first_part:
+    if follows_first_part:
+        run.feed.write_for_the_fault()
+    else:
         run.begin()
     if not await_hit(run, lambda: rule.is_hit):
         rule.clear()
@@ -126,14 +124,17 @@ def kill(side: str, aim: Aim, run: Run) -> bool:
 def await_early_commit(run: Run) -> None:
     """Give the application time to commit its input while the write for it is held."""
     if run.behaviour.committed:
-        stall_s = min(run.behaviour.commit_delay_s + _STALL_S, _STALL_MAX_S)
+        stall_s = min(run.behaviour.commit_delay_s + _STALL_S, STALL_MAX_S)
         run.until(lambda: not run.observer.is_behind, stall_s)
 
 
 def kill_at_the_end(run: Run) -> bool:
-    """Kill the application once it has committed all input. That loses any record that is still being processed."""
+    """Kill the application once it has committed all input. That loses any record that is still being processed.
+
+    No input is held back: only the commit of the very last record can overtake the one before it.
+    """
     run.begin()
-    run.feed.write_later()
+    run.feed.write_last()
     if not run.until(lambda: run.feed.is_delivered and run.observer.has_fetched and not run.observer.is_behind):
         return False
     run.processes.kill()
@@ -144,7 +145,7 @@ def kill_at_the_end(run: Run) -> bool:
 def stop(aim: Aim, run: Run) -> bool:
     if (rule := hold(run, aim)) is None:
         return False
-    stop_during(rule, run, _STOPPING_S)
+    stop_during(rule, run, STOPPING_S)
     return True
 
 
@@ -163,7 +164,7 @@ def expel(aim: Aim, run: Run) -> bool:
         return False
     run.processes.expel()
     rule.clear()
-    run.until(lambda: _member_count(run))  # records that come before it has noticed would not show whether it recovers
+    run.until(lambda: member_count(run))  # records that come before it has noticed would not show whether it recovers
     return True
 
 
@@ -180,7 +181,7 @@ def fence_members(run: Run) -> bool:
         else:
             rules.append(run.rules.add("error", api=joins[group], group=group, error="FENCED_MEMBER_EPOCH"))
     run.until(lambda: all(each.is_hit for each in rules))
-    run.sleep(_STOPPING_S)
+    run.sleep(STOPPING_S)
     # A client that has joined with a new id would wait for its old session.
     run.processes.expel(spared=_stable_groups(run))
     run.until(lambda: _stable_groups(run).keys() >= stable)
@@ -199,7 +200,7 @@ def send_items_at_once(run: Run) -> bool:
     add_event(run.cluster, Event.SIGNALLED, f"klamm sends {run.options.items - 1} items at the same time")
     run.feed.send_items_at_once()
     if run.until(lambda: rule.is_hit or run.feed.is_delivered):
-        run.until(lambda: run.feed.is_delivered, _STOPPING_S)
+        run.until(lambda: run.feed.is_delivered, STOPPING_S)
     rule.clear()
     return True
 
@@ -213,68 +214,12 @@ def time_out_transaction(run: Run) -> bool:
     timeout_ms = max(each.content.transaction_timeout_ms for each in transactional_inits(run.cluster))
     deadline_s = real_time.monotonic() + timeout_ms / 1000 + _ABORT_S
     while not run.processes.exits and not run.has_finished and real_time.monotonic() < deadline_s:
-        run.until(lambda: run.processes.exits, _STOPPING_S)
+        run.until(lambda: run.processes.exits, STOPPING_S)
     rule.clear()
     return True
 
 
-def add_second_member(run: Run) -> bool:
-    """Let a second instance of each service take partitions while records arrive, and return them."""
-    assert isinstance(run, CommandRun)
-    run.begin()
-    if not run.until(lambda: run.observer.has_fetched and _member_count(run)):
-        return False
-    count = _member_count(run)
-    run.cluster.note("klamm starts a second instance")
-    joining = run.rules.add("hold", api="JoinGroup", side="request")
-    first_ids = transactional_ids(run.cluster)
-    seconds = [run.processes.launch(service, 2) for service in run.options.services]
-
-    def has_ended() -> bool:
-        return all(each.ended.is_set() for each in seconds)
-
-    deadline_s = real_time.monotonic() + run.options.start_timeout_s  # the first one is idle, so it makes no progress
-    while not (has_ended() or joining.is_hit or _member_count(run) > count) and real_time.monotonic() < deadline_s:
-        run.until(lambda: joining.is_hit, _HAND_OVER_S)
-    if joining.is_hit:
-        _rebalance_after_a_fetch(run, joining)
-    else:  # the group does not use the classic protocol
-        joining.clear()
-        run.feed.write_later(share=0.5)
-    has_joined = run.until(lambda: has_ended() or _member_count(run) > count) and not has_ended()
-    if has_joined:
-        run.until(lambda: run.observer.quiet_s > _STOPPING_S)
-        add_event(run.cluster, Event.SIGNALLED, "klamm sends SIGTERM to the second instance")
-    for second in seconds:
-        instances.terminate(second)
-    for second in seconds:
-        run.processes.await_end(second)
-    abort_transactions(run.cluster, transactional_ids(run.cluster) - first_ids)  # an open one hides all later output
-    if _member_count(run) > count:  # it has not left its group
-        run.processes.expel()
-    run.until(lambda: _member_count(run))
-    return has_joined
-
-
-def _rebalance_after_a_fetch(run: Run, joining: Rule) -> None:
-    """Release the held JoinGroup, so that the first instance hears of the rebalance just after it has got records.
-
-    A member hears of a rebalance in the response to a heartbeat, so that heartbeat is held too.
-    """
-    heartbeat = run.rules.add("hold", api="Heartbeat", side="request")
-    run.until(lambda: heartbeat.is_hit, HEARTBEAT_S)
-    joining.clear()
-    written_ms = now_ms()
-    run.feed.write_later(share=0.5)
-    run.until(
-        lambda: any((one.response_time or 0) >= written_ms and one.delivered for one in run.observer.fetches()),
-        _STOPPING_S,
-    )
-    run.sleep(_HAND_OVER_S)
-    heartbeat.clear()
-
-
-def _member_count(run: Run) -> int:
+def member_count(run: Run) -> int:
     return sum(_stable_groups(run).values())
 
 

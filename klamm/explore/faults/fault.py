@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
+from klamm.explore.gaps import Gap
 from klamm.explore.verdicts import Addition
 from klamm.tuples import NamedTuple
 
@@ -28,6 +29,7 @@ class Kind(StrEnum):
     REBALANCE_AT_COMMIT = "rebalance-at-commit"
     FENCED_MEMBER = "fenced-member"
     SECOND_MEMBER = "second-member"
+    SECOND_INSTANCE = "second-instance"
     CONCURRENT_ITEMS = "concurrent-items"
     TRANSACTION_TIMEOUT = "transaction-timeout"
     REPLICAS_DOWN = "replicas-down"
@@ -42,6 +44,7 @@ class Kind(StrEnum):
     DEPENDENCY_STALL = "dependency-stall"
     CUT_REQUEST = "cut-request"
     CUT_RESPONSE = "cut-response"
+    ERROR_STATUS = "error-status"
     KILL_BEFORE_REQUEST = "kill-before-request"
     KILL_AFTER_REQUEST = "kill-after-request"
     TOMBSTONE = "tombstone"
@@ -60,20 +63,19 @@ class Kind(StrEnum):
     """No fault, but only time that passes. It shows whether a hang needs a fault at all."""
 
 
-_ADDED_IN_0_4: Final = (
+_ADDED_SINCE_0_3: Final = (
     Kind.REFUSED_PARTITION,
     Kind.REFUSED_FETCH,
     Kind.NO_LEADER,
     Kind.STOP_WITHOUT_LEADER,
     Kind.ODD_FIELD,
+    Kind.ERROR_STATUS,
+    Kind.SECOND_INSTANCE,
 )
+LAST: Final = "last"
+"""The moment at which the application has committed all its input."""
 ABORTS: Final = (Kind.ABORTED_RECORD, Kind.REPEATED_ABORTS, Kind.LONE_ABORT)
 OFFSET_GAPS: Final = (Kind.MARKERS_AND_GAPS, Kind.LONE_MARKERS, Kind.COMPACTED_BATCH)
-
-
-def is_added_in_0_4(name: str) -> bool:
-    """Return whether a fault is too new for earlier accept files to list its gaps, so that `--strict` allows them."""
-    return name.partition(":")[0] in _ADDED_IN_0_4
 
 
 class Obstacle(NamedTuple):
@@ -89,8 +91,11 @@ class Fault(NamedTuple):
     - `target` is a topic or a dependency, and `moment` says at which request the fault strikes, unless it is the first.
     - `odd_records` is the number of input records that the fault adds. The application may write output for them.
     - `base` is the name of the fault of which this is a harder form. It is tried only if that one has found no bug.
+    - `relatives` are other faults that usually show the same bug. A finding that is accepted for one is accepted here.
     - `brokers` and `settings` are what its cluster needs.
     - With `is_patient`, the run waits for all of `--patience` unless it sees the complete output.
+    - `is_added` marks a fault of an old kind that klamm 0.4 did not try by default.
+    - `limit` is set if a limit of the default search leaves this fault to a time budget. It is the gap until then.
     """
 
     kind: Kind
@@ -105,6 +110,9 @@ class Fault(NamedTuple):
     settings: Mapping[str, str] = {}
     partition: int | None = None
     is_patient: bool = False
+    relatives: Sequence[str] = ()
+    is_added: bool = False
+    limit: Gap | None = None
 
     @property
     def name(self) -> str:
@@ -116,6 +124,14 @@ class Fault(NamedTuple):
         if self.moment:
             name += f"@{self.moment}"
         return name
+
+    @property
+    def is_new(self) -> bool:
+        """Whether earlier accept files cannot list this fault's gaps, so that `--strict` allows them."""
+        return self.is_added or self.kind in _ADDED_SINCE_0_3
+
+    def gap(self, reason: str, remedy: str) -> Gap:
+        return Gap(self.name, reason, remedy, self.is_new)
 
     @property
     def addition(self) -> Addition:

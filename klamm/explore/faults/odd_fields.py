@@ -3,30 +3,94 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+from klamm.tuples import NamedTuple
+
 ODD_TEXT: Final = "zzz"
 """It is no number, date or UUID, and probably no member of an enumeration."""
-_FIELDS_MAX: Final = 8
+FIELDS_MAX: Final = 12
+"""An application may retry each copy for a few seconds before it gives up."""
+_LONG_TEXT: Final = "z" * 300 + "\0"
+"""It is too long for VARCHAR(255), and PostgreSQL refuses its last character in any column."""
+_HUGE_NUMBER: Final = 9_000_000_000_000
+"""It overflows INTEGER and NUMERIC(12, 2), but fits into a parser's 64-bit integer and into a JavaScript number."""
+_UNKNOWN_UUID: Final = "00000000-0000-4000-8000-000000000000"
+"""No foreign key has it."""
+_UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
+_ID_FIELD: Final = re.compile(r"(?i:(^|[_-])(id|uuid))$|I[dD]$")
+_NEW_IDS_FROM: Final = 7_000_000
+"""Above the ids of a seed and the numbers of items, and small enough for an INTEGER column."""
 
 
-def odd_copies(value: bytes | None) -> list[bytes]:
-    """Return a copy of a JSON object for each of its first fields. Any other value has no copies."""
+class OddCopies(NamedTuple):
+    values: list[bytes]
+    has_further_fields: bool = False
+
+
+def copies_of(value: bytes | None) -> OddCopies:
+    """Return up to two copies of a JSON object for each of its first fields. Any other value has no copies.
+
+    One copy has a value that a validator should refuse. The other has one that passes most validators, but that a
+    database may refuse.
+    """
     try:
         content = json.loads(value or b"")
-        if isinstance(content, dict):
-            return [json.dumps(each).encode() for each in islice(_copies(content), _FIELDS_MAX)]
+        if not isinstance(content, dict):
+            return OddCopies([])
+        invalid = list(islice(_invalid_copies(content), FIELDS_MAX + 1))
+        unstorable = list(islice(_unstorable_copies(content), FIELDS_MAX + 1))
+        copies = invalid[:FIELDS_MAX]
+        for number, copy in enumerate(unstorable[:FIELDS_MAX]):
+            copies.append(_with_new_id(copy, content, number))
+        values = [json.dumps(each).encode() for each in copies]
     except (ValueError, RecursionError):
-        pass
-    return []
+        return OddCopies([])
+    return OddCopies(values, has_further_fields=max(len(invalid), len(unstorable)) > FIELDS_MAX)
 
 
-def _copies(content: dict[str, object]) -> Iterator[dict[str, object]]:
+def _invalid_copies(content: dict[str, object]) -> Iterator[dict[str, object]]:
     for name, item in content.items():
         if isinstance(item, dict):
-            for inner in _copies(item):
+            for inner in _invalid_copies(item):
                 yield content | {name: inner}
         else:
             yield content | {name: ODD_TEXT}
+
+
+def _unstorable_copies(content: dict[str, object]) -> Iterator[dict[str, object]]:
+    for name, item in content.items():
+        for odd in _unstorable_values(item):
+            yield content | {name: odd}
+
+
+def _unstorable_values(item: object) -> Iterator[object]:
+    """Yield values of the same type and form as `item`."""
+    if isinstance(item, dict):
+        yield from _unstorable_copies(item)
+    elif isinstance(item, list) and item:
+        for odd in _unstorable_values(item[0]):
+            yield [odd, *item[1:]]
+    elif isinstance(item, str):
+        yield _UNKNOWN_UUID if _UUID.fullmatch(item) else item + _LONG_TEXT
+    elif isinstance(item, int | float) and not isinstance(item, bool):
+        yield type(item)(_HUGE_NUMBER)
+
+
+def _with_new_id(copy: dict[str, object], original: dict[str, object], number: int) -> dict[str, object]:
+    """Give a copy its own id. An application that skips repeated records would otherwise never try to store it."""
+    name = next((each for each in original if _ID_FIELD.search(each)), None)
+    if name is None or copy[name] != original[name]:
+        return copy
+    old = original[name]
+    new = _NEW_IDS_FROM + number
+    if isinstance(old, str) and _UUID.fullmatch(old):
+        return copy | {name: f"{old[:-12]}{new:012}"}
+    if isinstance(old, str):
+        return copy | {name: f"{old.rstrip('0123456789')}{new}"}
+    if isinstance(old, int):
+        return copy | {name: new}
+    return copy

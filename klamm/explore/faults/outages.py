@@ -34,6 +34,17 @@ if TYPE_CHECKING:
 
 NO_REPLICAS: Final = "NOT_ENOUGH_REPLICAS"
 NO_LEADER: Final = "NOT_LEADER_OR_FOLLOWER"
+ERROR_STATUS: Final = 503
+"""It says that a later attempt may succeed, so no application may drop the record, as it may after a status 400."""
+_ERROR_BODY: Final = b'{"error": "service unavailable"}'
+"""A body that is not JSON would make many applications fail in their parser, although they ignore the status."""
+_ERROR_RESPONSE: Final = (
+    b"HTTP/1.1 %d Service Unavailable\r\n"
+    b"Content-Type: application/json\r\n"
+    b"Content-Length: %d\r\n"
+    b"Connection: close\r\n"
+    b"\r\n%s"
+) % (ERROR_STATUS, len(_ERROR_BODY), _ERROR_BODY)
 _CLOSE_S: Final = 0.2
 """How long a dependency gets to notice that its connection is closed, and to roll back."""
 
@@ -208,6 +219,14 @@ def cut(side: Literal["request", "response"], name: str, moment: Moment, run: Ru
     return True
 
 
+def respond_with_error(name: str, moment: Moment, run: Run) -> bool:
+    if (held := _hold(run, name, "request", moment)) is None:
+        return False
+    add_event(run.cluster, Event.DEPENDENCY, f"klamm responds with status {ERROR_STATUS} in place of {name}")
+    held.respond(_ERROR_RESPONSE)
+    return True
+
+
 def kill(side: Literal["request", "response"], name: str, moment: Moment, run: Run) -> bool:
     if (held := _hold(run, name, side, moment)) is None:
         return False
@@ -229,15 +248,16 @@ def _hold(run: Run, name: str, side: Literal["request", "response"], moment: Mom
     relay = run.relays[name]
     follows_first_part = run.feed.has_later_part
     if follows_first_part:
-        run.begin()
-        run.settle()
+        run.begin_with_first_part()
     later_items = run.feed.items.later
     if later_items and any(item_numbers(run.options)[0].encode() in each.request for each in relay.exchanges()):
         # An outbox is polled all the time, so only the item shows its write.
         held = relay.hold(side, nth=moment.nth_with_item, after=later_items[0].encode())
     else:
         held = relay.hold(side, nth=moment.nth)
-    if not follows_first_part:
+    if follows_first_part:
+        run.feed.write_for_the_fault()
+    else:
         run.begin()
     if not await_hit(run, lambda: held.is_hit):
         held.release()

@@ -8,13 +8,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.explore.behaviour import is_generated
-from klamm.explore.faults import at_requests, in_the_log, outages
-from klamm.explore.faults.at_requests import EVERY, LATER, NO_PERMISSION, REBALANCING, REFUSAL, Aim
-from klamm.explore.faults.fault import Fault, Kind, Obstacle
-from klamm.explore.faults.odd_fields import ODD_TEXT, odd_copies
-from klamm.explore.faults.outages import NO_LEADER, NO_REPLICAS
+from klamm.explore.faults import at_requests, in_the_log, outages, second_instances
+from klamm.explore.faults.at_requests import EVERY, LATER, NO_PERMISSION, REBALANCING, REFUSAL, STALL_MAX_S, Aim
+from klamm.explore.faults.fault import LAST, Fault, Kind, Obstacle
+from klamm.explore.faults.odd_fields import FIELDS_MAX, copies_of
+from klamm.explore.faults.outages import ERROR_STATUS, NO_LEADER, NO_REPLICAS
 from klamm.explore.gaps import Gap
 from klamm.explore.items import item_numbers
+from klamm.explore.traffic import Protocol, Traffic
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -26,12 +27,19 @@ _TOPICS_MAX: Final = 3
 """How many inputs, outputs and topics in between get faults by default. Each costs about ten runs."""
 _WRITES_MAX: Final = 4
 """How many writes for one record are refused by default. More than that probably come from one loop."""
+_REQUESTS_MAX: Final = 10
+"""How many requests to a dependency for one record are cut by default, beside the last one."""
+_POLLED_REQUESTS_MAX: Final = 5
+"""If an application polls a dependency, more requests than this for each record probably come from the polling."""
+_PARTITIONS_MAX: Final = 2
+"""An application may check only the first or the last record of a batch, and two partitions show that."""
 _NTH_MAX: Final = 50
 """The last request at which a deeper search strikes. Later ones hardly differ."""
 _ALWAYS_REPLAYED: Final = Kind.REFUSED_WRITE, Kind.TRANSACTION_TIMEOUT, Kind.OFFSET_OUT_OF_RANGE
 """klamm 0.2 tried these faults in spite of their obstacles."""
 _USE_THE_COMMAND: Final = "`klamm explore` can test that."
 _ACCEPT_IT: Final = "Test them with your own fault rules, and accept this gap."
+_GIVE_A_BUDGET: Final = "Give `klamm explore` a --budget."
 _NO_SIGNALS: Final = Obstacle(
     "Only a command can be killed or get SIGTERM.", "Start the application with cluster.run([...])."
 )
@@ -49,7 +57,8 @@ class Abilities(NamedTuple):
     - `own_inputs` are the topics whose input klamm writes itself.
     - `can_repeat_input` says whether klamm knows which input must arrive, and whether that survives a restart.
     - `later_writes` are the topics to which the application still writes after the first part of its input.
-    - `requests_per_record` says how many requests the application sends to each dependency for one input record.
+    - `traffic` says how the application uses each dependency.
+    - `works_without_group` says whether it has work that no consumer group divides, as an outbox relay has.
     - `brokers` is the size of the cluster, or None if each fault can choose.
     """
 
@@ -60,7 +69,8 @@ class Abilities(NamedTuple):
     can_repeat_input: bool
     later_writes: Collection[str]
     has_state: bool = False
-    requests_per_record: Mapping[str, int] = {}
+    traffic: Mapping[str, Traffic] = {}
+    works_without_group: bool = False
     brokers: int | None = None
 
 
@@ -97,11 +107,12 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
     for topic in behaviour.inputs[:_TOPICS_MAX]:
         usual += table.at_an_input(topic)
 
-    further: list[Fault] = []
+    further = [each for each in usual if each.limit]
+    usual = [each for each in usual if not each.limit]
     for topic in outputs[_TOPICS_MAX:] + between[_TOPICS_MAX:]:
-        further += table.at_writes(topic)
+        further += _of_a_further_topic(topic, [*table.at_writes(topic), *table.at_commits_between(topic)])
     for topic in behaviour.inputs[_TOPICS_MAX:]:
-        further += table.at_an_input(topic)
+        further += _of_a_further_topic(topic, table.at_an_input(topic))
     for nth in range(2, _NTH_MAX + 1):
         further += table.at_later_requests(nth, outputs + between)
     deeper = _new(further, usual)
@@ -113,13 +124,27 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
     return Plan(_possible(usual), _possible(deeper), replay_only, _gaps(usual, behaviour))
 
 
+def _of_a_further_topic(topic: str, faults: Iterable[Fault]) -> list[Fault]:
+    gap = Gap(f"topic:{topic}", "By default, only three topics of each kind get faults.", _GIVE_A_BUDGET)
+    return [each if each.moment or each.limit else each._replace(limit=gap) for each in faults]
+
+
+def _limited(fault: Fault, subject: str, reason: str) -> Fault:
+    return fault._replace(limit=Gap(subject, reason, _GIVE_A_BUDGET, is_new=True))
+
+
 def _possible(faults: Iterable[Fault]) -> list[Fault]:
     return [each for each in faults if each.obstacle is None]
 
 
 def _new(faults: Iterable[Fault], known: Iterable[Fault]) -> list[Fault]:
+    """Return the first fault of each name that is not known yet."""
     known_names = {each.name for each in known}
-    return list({each.name: each for each in faults if each.name not in known_names}.values())
+    by_name: dict[str, Fault] = {}
+    for fault in faults:
+        if fault.name not in known_names:
+            by_name.setdefault(fault.name, fault)
+    return list(by_name.values())
 
 
 def _only(faults: Iterable[Fault], *kinds: Kind) -> list[Fault]:
@@ -129,11 +154,23 @@ def _only(faults: Iterable[Fault], *kinds: Kind) -> list[Fault]:
 def _gaps(faults: Iterable[Fault], behaviour: Behaviour) -> list[Gap]:
     gaps = []
     for fault in faults:
-        if fault.obstacle is not None:
-            subject = "signals" if fault.obstacle == _NO_SIGNALS else fault.name
-            gaps.append(Gap(subject, *fault.obstacle))
+        if fault.obstacle == _NO_SIGNALS:
+            gaps.append(Gap("signals", *_NO_SIGNALS))
+        elif fault.obstacle is not None:
+            gaps.append(fault.gap(*fault.obstacle))
     if behaviour.is_share_member:
         gaps.append(Gap("commits", "klamm has no faults for the acknowledgements of a share group.", _ACCEPT_IT))
+    # Kafka Streams flushes its producer before each commit, so it cannot commit while a write is held.
+    if behaviour.commit_delay_s > STALL_MAX_S and not behaviour.is_streams:
+        reason = (
+            f"The application commits only after {behaviour.commit_delay_s:.0f} s, but klamm kills it within "
+            f"{STALL_MAX_S:g} s of holding a write. So a commit that comes too early cannot show."
+        )
+        gaps.append(Gap("early-commits", reason, "Shorten its commit interval.", is_new=True))
+    for topic, value in behaviour.first_values.items():
+        if copies_of(value).has_further_fields:
+            reason = f"Only the first {FIELDS_MAX} fields of the first record in {topic} get odd values."
+            gaps.append(Gap(f"fields:{topic}", reason, "Put the fields that matter first.", is_new=True))
     return list(dict.fromkeys(gaps))
 
 
@@ -170,8 +207,10 @@ class _Table:
             # Much code differs once it has committed, such as a producer with an id or a table with rows.
             yield from _only(self.at_a_write(topic, LATER), *_MAIN_WRITE_FAULTS)
         # A record's second write may have other error handling than its first.
-        for nth in range(2, min(self._writes_per_record(topic), _WRITES_MAX) + 1):
-            yield from _only(self.at_a_write(topic, nth), Kind.REFUSED_WRITE)
+        reason = f"By default, only the first {_WRITES_MAX} writes for a record are refused."
+        for nth in range(2, min(self._writes_per_record(topic), _NTH_MAX) + 1):
+            for fault in _only(self.at_a_write(topic, nth), Kind.REFUSED_WRITE):
+                yield fault if nth <= _WRITES_MAX else _limited(fault, f"writes:{topic}", reason)
 
     def _writes_per_record(self, topic: str) -> int:
         records = len(item_numbers(self._options))
@@ -208,7 +247,6 @@ class _Table:
             yield Fault(Kind.REFUSED_WRITE_AND_COMMIT, topic, text, strike, base=base, obstacle=self._caller)
 
     def _refusals_of_a_partition(self, topic: str) -> Iterator[Fault]:
-        """Refuse each of two partitions, because an application may check only the first or last record of a batch."""
         partitions = self._behaviour.partitions.get(topic, ())
         obstacle = self._caller
         if len(partitions) < 2:
@@ -216,10 +254,12 @@ class _Table:
                 return
             obstacle = Obstacle(f"The application writes one partition of {topic}.", "Create the topic with two.")
         base = f"{Kind.REFUSED_WRITE}:{topic}"
-        for index in partitions[:2]:
+        reason = f"By default, only {_PARTITIONS_MAX} partitions of a topic have a write refused alone."
+        for index in partitions:
             text = f"refused the first write to {topic}-{index} with {REFUSAL}, but stored those to other partitions"
             strike = partial(at_requests.refuse, REFUSAL, Aim({"api": "Produce", "topic": topic, "partition": index}))
-            yield Fault(Kind.REFUSED_PARTITION, topic, text, strike, base=base, obstacle=obstacle, partition=index)
+            fault = Fault(Kind.REFUSED_PARTITION, topic, text, strike, base=base, obstacle=obstacle, partition=index)
+            yield fault if index in partitions[:_PARTITIONS_MAX] else _limited(fault, f"partitions:{topic}", reason)
 
     def at_a_write(self, topic: str, nth: int) -> Iterator[Fault]:
         aim = _write_aim(topic, nth)
@@ -248,12 +288,11 @@ class _Table:
         if self._has_own_commits:
             yield from self._at_a_commit("", 1)
         for topic in behaviour.internal[:_TOPICS_MAX]:
-            if topic in behaviour.committed and not behaviour.commits_in_transaction and not is_generated(topic):
-                yield from _only(self._at_a_commit(topic, 1), Kind.KILL_BEFORE_COMMIT, Kind.KILL_AFTER_COMMIT)
+            yield from self.at_commits_between(topic)
         if behaviour.commits_promptly and not behaviour.is_batch:
             text = "killed the application as soon as it had committed all its input"
             fault = Fault(Kind.KILL_AFTER_COMMIT, "", text, at_requests.kill_at_the_end, obstacle=self._signal)
-            yield _at_moment(fault, "last")
+            yield _at_moment(fault, LAST)
         if behaviour.is_transactional:
             text = "made the first transaction time out just before its commit"
             obstacle = self._caller
@@ -261,12 +300,24 @@ class _Table:
                 obstacle = Obstacle("A transaction without offsets may be the test's own.", _USE_THE_COMMAND)
             yield Fault(Kind.TRANSACTION_TIMEOUT, "", text, at_requests.time_out_transaction, obstacle=obstacle)
 
+    def at_commits_between(self, topic: str) -> Iterator[Fault]:
+        """Yield the faults at the commits in a topic between services, or in a retry topic."""
+        behaviour = self._behaviour
+        if behaviour.is_share_member or behaviour.commits_in_transaction or is_generated(topic):
+            return
+        if topic in behaviour.committed and topic in behaviour.internal:
+            yield from _only(self._at_a_commit(topic, 1), Kind.KILL_BEFORE_COMMIT, Kind.KILL_AFTER_COMMIT)
+
     def in_the_group(self) -> Iterator[Fault]:
         if self._behaviour.is_member and not self._behaviour.is_share_member:
             text = "let a second instance join the group while records arrived, and then stopped that instance"
-            yield Fault(Kind.SECOND_MEMBER, "", text, at_requests.add_second_member, obstacle=self._later_part)
+            yield Fault(Kind.SECOND_MEMBER, "", text, second_instances.add_second_member, obstacle=self._later_part)
             text = "failed a heartbeat, as after a rebalance that the application has missed"
             yield Fault(Kind.FENCED_MEMBER, "", text, at_requests.fence_members, obstacle=self._later_part)
+        if self._abilities.works_without_group:
+            text = "ran a second instance while input arrived, and delayed a write so that both could take its work"
+            obstacle = self._caller or self._later_part
+            yield Fault(Kind.SECOND_INSTANCE, "", text, second_instances.add_second_instance, obstacle=obstacle)
 
     @property
     def _has_own_commits(self) -> bool:
@@ -314,8 +365,8 @@ class _Table:
                 yield from self.at_a_write(topic, nth)
         if nth <= self._behaviour.commit_count and self._has_own_commits and not self._behaviour.is_share_member:
             yield from self._at_a_commit("", nth)
-        for name, count in self._abilities.requests_per_record.items():
-            if nth <= 2 * count:  # at least two records are held back
+        for name, traffic in self._abilities.traffic.items():
+            if nth <= 2 * traffic.per_record:  # at least two records are held back
                 yield from self._at_the_nth_request_to(name, nth - 1)
 
     # -- outages --
@@ -357,23 +408,46 @@ class _Table:
     # -- dependencies --
 
     def at_a_dependency(self, name: str) -> Iterator[Fault]:
-        count = self._abilities.requests_per_record[name]
+        traffic = self._abilities.traffic[name]
         text = f"cut the connections to {name}, and refused new ones for {self._outage}"
         down = Fault(
             Kind.DEPENDENCY_DOWN, name, text, partial(outages.take_dependency_down, name), obstacle=self._caller
         )
-        if count == 0:
+        if traffic.per_record == 0:
             reason = f"The application has sent nothing through klamm to {name}."
             yield down._replace(obstacle=Obstacle(reason, f"Give it {{{name}}} as the address."))
             return
         yield down
+        count = min(traffic.per_record, _POLLED_REQUESTS_MAX) if traffic.is_polled else traffic.per_record
         # The last request for a record is the one that makes its write durable, such as COMMIT.
         yield from self._at_a_request_to(name, "a request", outages.Moment(count))
-        # Each statement may have its own error handling. The plain `cut-request` strikes at the last request, except
-        # with --input, where it strikes at the one that has the item.
-        last = count if self._options.input and count > 1 else count - 1
-        for nth in range(1, last + 1):
-            yield from _only(self._at_the_nth_request_to(name, nth), Kind.CUT_REQUEST)
+        yield from self._at_the_other_requests_to(name, traffic, count)
+
+    def _at_the_other_requests_to(self, name: str, traffic: Traffic, aimed: int) -> Iterator[Fault]:
+        """Fail each request for a record, because each statement may have its own error handling.
+
+        The faults without a moment strike at the request `aimed`, except with --input, where they strike at the one
+        that has the item.
+        """
+        numbers = list(range(1, min(traffic.per_record, _NTH_MAX) + 1))
+        if not self._options.input or aimed == 1:
+            numbers = [nth for nth in numbers if nth != aimed]
+        limit = _POLLED_REQUESTS_MAX if traffic.is_polled else _REQUESTS_MAX
+        reason = f"By default, only the first {limit} requests to {name} for a record fail."
+        for nth in numbers:
+            for fault in self._at_the_nth_request_to(name, nth):
+                is_cut = fault.kind == Kind.CUT_REQUEST
+                # klamm 0.4 aimed all faults at this request if a record had more, and its findings must come again.
+                was_aimed_at = nth == _POLLED_REQUESTS_MAX and nth < aimed
+                if fault.obstacle or not (is_cut or was_aimed_at or fault.kind == Kind.ERROR_STATUS):
+                    continue
+                fault = fault._replace(is_added=nth >= _POLLED_REQUESTS_MAX and nth != aimed)
+                yield fault if nth <= limit else _limited(fault, f"requests:{name}", reason)
+        # An application that stores several records together has its COMMIT only after the last of them.
+        can_count = self._abilities.holds_back and not traffic.is_polled and not self._options.input
+        if can_count and traffic.per_part > traffic.per_record:
+            for fault in _only(self._at_the_nth_request_to(name, traffic.per_part), Kind.CUT_REQUEST):
+                yield fault._replace(is_added=True)
 
     def _at_the_nth_request_to(self, name: str, nth: int) -> Iterator[Fault]:
         for fault in self._at_a_request_to(name, f"request {nth}", outages.Moment(nth, nth)):
@@ -392,6 +466,13 @@ class _Table:
         yield new(Kind.KILL_BEFORE_REQUEST, text, partial(outages.kill, "request"))
         text = f"passed on {request}, and killed the application before the response"
         yield new(Kind.KILL_AFTER_REQUEST, text, partial(outages.kill, "response"))
+        fault = new(Kind.ERROR_STATUS, f"responded to {request} with status {ERROR_STATUS}", outages.respond_with_error)
+        protocol = self._abilities.traffic[name].protocol
+        if protocol is Protocol.HTTP_1:
+            yield fault._replace(relatives=[f"{Kind.CUT_REQUEST}:{name}", f"{Kind.DEPENDENCY_DOWN}:{name}"])
+        elif protocol is Protocol.TLS_OR_HTTP_2:
+            reason = f"The application speaks TLS or HTTP/2 to {name}, so klamm cannot respond in its place."
+            yield fault._replace(obstacle=Obstacle(reason, "If that is an HTTP API, let it use plain HTTP/1."))
 
     # -- the input --
 
@@ -421,9 +502,12 @@ class _Table:
         yield new(Kind.TOMBSTONE, text, partial(in_the_log.add_odd_record, None), 1)
         text = f"wrote a record to {topic} whose value cannot be parsed"
         yield new(Kind.GARBAGE, text, partial(in_the_log.add_odd_record, in_the_log.GARBAGE), 1)
-        if copies := odd_copies(self._behaviour.first_values.get(topic)):
-            text = f'wrote copies of a record to {topic}, each with "{ODD_TEXT}" in one field'
-            yield new(Kind.ODD_FIELD, text, partial(in_the_log.add_odd_copies, copies), len(copies), Kind.GARBAGE)
+        if topic in self._behaviour.first_values:
+            copies = copies_of(self._behaviour.first_values[topic]).values
+            text = f"wrote copies of a record to {topic}, each with an invalid, huge or unknown value in one field"
+            fault = new(Kind.ODD_FIELD, text, partial(in_the_log.add_odd_copies, copies), len(copies), Kind.GARBAGE)
+            obstacle = Obstacle(f"The first record of {topic} is no JSON object.", "Test odd values with a seed.")
+            yield fault if copies else fault._replace(obstacle=obstacle)
         text = f"wrote a copy of a record to {topic}, in a transaction that it aborted"
         yield new(Kind.ABORTED_RECORD, text, partial(in_the_log.add_aborted, 1), 1)
         count = in_the_log.ABORT_COUNT

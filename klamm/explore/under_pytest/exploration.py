@@ -70,6 +70,7 @@ class Exploration:
             own_inputs={*map(names.stable, own_inputs)},
             can_repeat_input=bool(behaviour.inputs),
             later_writes=[topic for topic, count in behaviour.write_counts.items() if count >= _LATER_WRITES_MIN],
+            works_without_group=not behaviour.is_member or behaviour.is_share_member,
             brokers=self._script.brokers,
         )
         return Baseline(self._options, behaviour, expectation, abilities)

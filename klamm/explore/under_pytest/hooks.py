@@ -14,7 +14,7 @@ from klamm import testing
 from klamm.explore import text
 from klamm.explore.options import ExploreError
 from klamm.explore.policy import NOTHING_TESTED, Accepted, Policy, read_accepted
-from klamm.explore.progress import ProgressLog
+from klamm.explore.progress import Display, ProgressLog
 from klamm.explore.search import Search
 from klamm.explore.summary import has_failed, has_struck, summarize
 from klamm.explore.under_pytest.exploration import Exploration
@@ -103,8 +103,13 @@ class Explorer:
         except ExploreError as error:
             return _Result(str(error), True)
         reporter = item.config.pluginmanager.get_plugin("terminalreporter")
-        search.work(None if reporter is None else ProgressLog(reporter.write_line).update)
-        summary = summarize(search, Policy(self._accepted, is_strict=self._is_strict), replay_of)
+        policy = Policy(self._accepted, is_strict=self._is_strict)
+        if reporter is None:
+            search.work()
+        else:
+            log = ProgressLog(reporter.write_line)
+            search.work(text.announcing(Display(log.update, log.write), policy, replay_of))
+        summary = summarize(search, policy, replay_of)
         shown = text.report(summary, has_timelines=bool(self._replay), option="--klamm-replay")
         return _Result(shown, has_failed(summary), has_struck(summary))
 
