@@ -69,6 +69,8 @@ class Behaviour(NamedTuple):
     client: str = ""
     startup_s: float = 0
     """The time from its start to its first fetch or write."""
+    stop_s: float = 0
+    """The time from SIGTERM to its exit."""
     resting_lag: int = 0
     """The largest lag that it leaves in a partition, for example 1 if it commits one too low."""
     samples: Mapping[str, Mapping[str, Any]] = {}

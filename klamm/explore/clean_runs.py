@@ -42,10 +42,13 @@ def conclude(run: Run, earlier: CleanRun | None) -> CleanRun:
     behaviour = run.observe()
     lags = [row["lag"] for row in observer.positions if row["topic"] in behaviour.committed]
     count_before_stop = record_count(observer.output)
+    stopping_s = real_time.monotonic()
     has_exited = run.processes.stop()
+    stop_s = real_time.monotonic() - stopping_s
     observer.look(is_final=True)
     behaviour = behaviour._replace(
         startup_s=observer.startup_s,
+        stop_s=stop_s,
         resting_lag=max(lags, default=0),
         samples={topic: sample_of(run, topic) for topic in behaviour.inputs},
         first_values={topic: _first_value(run, topic) for topic in behaviour.inputs},
@@ -96,6 +99,7 @@ def combine(runs: Sequence[CleanRun], options: Options) -> tuple[Behaviour, Expe
         naming=naming,
         has_fixed_groups=all(each.groups.keys() == behaviours[0].groups.keys() for each in behaviours),
         startup_s=max(each.startup_s for each in behaviours),  # the later runs are side by side, like those with faults
+        stop_s=max(each.stop_s for each in behaviours),
     )
     expectation = Expectation(
         [with_stable_names(each.output, each.names(naming)) for each in runs],

@@ -56,6 +56,10 @@ class CommandProcesses(Processes):
     def launches(self) -> list[CommandLaunch]:
         return list(self._launches.values())
 
+    @property
+    def have_all_exited(self) -> bool:
+        return all(each.ended.is_set() for each in self.launches)
+
     def start(self) -> None:
         for service in self._names:
             self.start_service(service)

@@ -87,6 +87,8 @@ class Ending:
             return Ended(RunFacts(has_struck=False), unaided=no_phase, final=no_phase)
 
         was_signalled = run.processes.was_signalled  # read before klamm itself stops the application
+        if self._fault.expects_loss:
+            run.observer.patience_s = 0
         self._send_further_input()
         unaided = self._wait_and_stop()
         last_start_ms = run.observer.started_ms
@@ -152,7 +154,8 @@ class Ending:
         """Stop the application, and complete the phase's result with its final output and the user's check."""
         run = self._run
         work_before_stop = self._work_left_in_topics()
-        run.processes.stop()
+        has_stalled = before_stop.phase.end is WaitEnd.NO_PROGRESS and before_stop.phase.has_unread_input
+        run.processes.stop(is_stalled=has_stalled)
         run.observer.look(is_final=True)
         rows = run.read_outside_output()
         difference = self._difference(rows, run.feed.doubts())

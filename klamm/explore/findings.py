@@ -37,6 +37,7 @@ class Outcome(NamedTuple):
     - `new_topics` are the output topics that the clean runs have not written, such as one for dead letters.
     - `former_verdict` is what an earlier release called this finding, so accept files may have it.
     - `reason` and `also` are those of the `Judgement`.
+    - `has_timed_out` says whether the last wait has lasted for all of `--patience`.
     """
 
     fault: str
@@ -52,6 +53,7 @@ class Outcome(NamedTuple):
     reason: Reason | None = None
     also: Sequence[Verdict] = ()
     is_cause_known: bool = False
+    has_timed_out: bool = False
 
 
 class Explanation:
@@ -65,6 +67,7 @@ class Explanation:
         # If klamm's help has completed the output, only the state before that shows what went wrong.
         was_helped = judgement.reason in (Reason.NEEDED_THE_STOP, Reason.NEEDED_THE_RESTART)
         self._seen = ended.unaided if was_helped else ended.final
+        self._has_timed_out = self._seen.phase.end is WaitEnd.NO_PROGRESS
         self._difference = self._seen.difference
         self._wrong = self._wrong_values()
         self._records = self._affected_records()
@@ -93,6 +96,7 @@ class Explanation:
             former_verdict=Verdict.LOST if was_called_lost else None,
             reason=self._judgement.reason,
             also=self._judgement.also,
+            has_timed_out=self._has_timed_out,
         )
 
     def _wrong_values(self) -> list[WrongValue]:
@@ -240,9 +244,8 @@ class Explanation:
         """Yield what else could explain a failure, with the option that decides it."""
         if not self._has_options:
             return
-        has_timed_out = self._seen.phase.end is WaitEnd.NO_PROGRESS
         waited = f"klamm waited for {self._seen.waited_s:.0f} s."
-        if has_timed_out and self._verdict in (Verdict.LOST, Verdict.STUCK, Verdict.UNFINISHED):
+        if self._has_timed_out and self._verdict in (Verdict.LOST, Verdict.STUCK, Verdict.UNFINISHED):
             yield f"{waited} The output may only be late: if a lease or a backoff lasts longer, raise --patience."
         elif self._verdict is Verdict.LOST and self._run.options.dependencies:
             yield f"{waited} If the application writes later than that, as from an outbox, raise --quiet."

@@ -63,7 +63,8 @@ class Observer(ABC):
         self.measure_output: Callable[[Output], int] = record_count
         self.started_ms = 0
         """The wall time of the latest start."""
-        self.extra_patience_s = 0.0
+        self.patience_s = options.patience_s
+        """How long the application may make no progress, unless its usual pauses are longer."""
         self._looked_ms = 0
         self._started_s = real_time.monotonic()
         self._changed_s = self._started_s
@@ -207,7 +208,7 @@ class Observer(ABC):
             return self.running_s > max(self.options.start_timeout_s, startup_s)
         pauses_s = _PAUSE_FACTOR * (behaviour.pause_s + behaviour.commit_delay_s)
         # Twice the quiet time, so that an application that is merely at rest is recognized first.
-        patience_s = max(self.options.patience_s, pauses_s, 2 * self.options.quiet_s) + self.extra_patience_s
+        patience_s = max(self.patience_s, pauses_s, 2 * self.options.quiet_s)
         if self.running_s <= startup_s or self.idle_s <= patience_s:
             return False
         return self.idle_s > patience_s + _SESSION_S or not self._has_waited_to_join()

@@ -14,6 +14,7 @@ from klamm.control.tracking.crash_output import last_error
 from klamm.control.tracking.timeline import Event
 from klamm.explore import instances
 from klamm.explore.history import abort_transactions, add_event, transactional_ids
+from klamm.explore.observer import STARTUP_FACTOR
 from klamm.explore.options import APPLICATION
 from klamm.proxy.secrets import redact
 from klamm.system.processes import status_text
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
 _CRASHES_MAX: Final = 3
 """A service that exits this often without making progress is in a crash loop."""
 _OUTPUT_LINES: Final = 20
+_STALLED_STOP_S: Final = 5.0
+"""Enough to flush a partial batch on a busy machine."""
 
 
 class Exit(NamedTuple):
@@ -84,6 +87,11 @@ class Processes(ABC):
     def can_restart(self) -> bool:
         return True
 
+    @property
+    def have_all_exited(self) -> bool:
+        """Whether nothing is left that could send a request. A test may always have clients of its own."""
+        return False
+
     @abstractmethod
     def start(self) -> None:
         """Start the services again after `stop` or `kill`."""
@@ -101,18 +109,24 @@ class Processes(ABC):
         for launch in running:
             instances.terminate(launch)
 
-    def stop(self) -> bool:
+    def stop(self, *, is_stalled: bool = False) -> bool:
         """Stop the application, and return whether SIGTERM was enough."""
         self.terminate()
-        have_exited = [self.await_end(launch) for launch in self.launches]
+        have_exited = [self.await_end(launch, is_stalled=is_stalled) for launch in self.launches]
         self._clean_up()
         return all(have_exited)
 
-    def await_end(self, launch: Launch) -> bool:
-        """Wait for a process that has got SIGTERM, and kill it if it does not exit. Returns whether it has exited."""
+    def await_end(self, launch: Launch, *, is_stalled: bool = False) -> bool:
+        """Wait for a process that has got SIGTERM, and kill it if it does not exit. Returns whether it has exited.
+
+        A process that `is_stalled` often hangs in its shutdown too, so it gets only a few times its usual time.
+        """
+        behaviour = self._observer.behaviour
         timeout_s = instances.STOP_S
-        if self._observer.behaviour.ignores_sigterm:
+        if behaviour.ignores_sigterm:
             timeout_s = self._observer.options.quiet_s
+        elif is_stalled and isinstance(launch, CommandLaunch):
+            timeout_s = min(timeout_s, _STALLED_STOP_S + STARTUP_FACTOR * behaviour.stop_s)
         has_exited = instances.wait(launch, timeout_s, self.cancelled)
         if isinstance(launch, CommandLaunch):
             instances.kill(launch)

@@ -172,7 +172,7 @@ class Search:
         first = self._conclusive(fault)
         if self.is_replay or not self._needs_confirmation(first):
             return first
-        second = self._conclusive(fault)
+        second = self._repeat(fault, first)
         first = first._replace(also=[each for each in first.also if each in _SELF_EVIDENT or each in second.also])
         if second.verdict == first.verdict:
             has_hung = first.reason in (Reason.INPUT_UNREAD, Reason.NEEDED_THE_RESTART, Reason.INPUT_NOT_ACCEPTED)
@@ -185,6 +185,14 @@ class Search:
             return second
         effect = f"The first run's verdict was {first.verdict}, and the second's {second.verdict}."
         return first._replace(verdict=Verdict.UNCONFIRMED, effect=effect, advice="")
+
+    def _repeat(self, fault: faults.Fault, first: Outcome) -> Outcome:
+        """Make the second run. The first has shown that lost output does not come late, so try short waits first."""
+        if first.verdict == Verdict.LOST and first.has_timed_out:
+            second = self._once(fault._replace(expects_loss=True))
+            if second.verdict == Verdict.LOST:
+                return second
+        return self._conclusive(fault)
 
     def _needs_confirmation(self, outcome: Outcome) -> bool:
         if outcome.verdict not in FINDINGS or outcome.verdict in _SELF_EVIDENT:

@@ -341,3 +341,17 @@ def test_fix_is_printed_only_for_a_known_cause(capsys, tmp_path):
     output = capsys.readouterr().out
     assert "\n  Fix: Check it.\n" in output and "\n  Usual causes.\n" in output
     assert (tmp_path / "found.html").read_text().count("Fix:") == 1
+
+
+@pytest.mark.parametrize(("hurried", "expected"), [("lost", [False, True]), ("stuck", [False, True, False])])
+def test_a_loss_is_confirmed_with_short_waits_and_any_other_result_of_those_does_not_count(hurried, expected):
+    runs = []
+
+    def once(fault):
+        if fault.name != REFUSED:
+            return Outcome(fault.name, "passed", "", "")
+        runs.append(fault.expects_loss)
+        return Outcome(fault.name, hurried if fault.expects_loss else "lost", "", "", has_timed_out=True)
+
+    (search := Search(BASELINE, once, ())).work()
+    assert runs == expected and search.outcomes[0].verdict == "lost"

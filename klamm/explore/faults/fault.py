@@ -94,6 +94,7 @@ class Fault(NamedTuple):
     - `relatives` are other faults that usually show the same bug. A finding that is accepted for one is accepted here.
     - `brokers` and `settings` are what its cluster needs.
     - With `is_patient`, the run waits for all of `--patience` unless it sees the complete output.
+    - With `expects_loss`, an earlier run has waited for its missing output in vain, so this one need not wait as long.
     - `is_added` marks a fault of an old kind that klamm 0.4 did not try by default.
     - `limit` is set if a limit of the default search leaves this fault to a time budget. It is the gap until then.
     """
@@ -110,6 +111,7 @@ class Fault(NamedTuple):
     settings: Mapping[str, str] = {}
     partition: int | None = None
     is_patient: bool = False
+    expects_loss: bool = False
     relatives: Sequence[str] = ()
     is_added: bool = False
     limit: Gap | None = None

@@ -40,7 +40,7 @@ def add_odd_copies(values: Sequence[bytes], topic: str, run: Run) -> bool:
     sample = _sample(run, topic)
     fields = {"key": ODD_KEY, "partition": sample["partition"], "headers": sample["headers"]}
     # An application that does not commit the records that it skips makes no progress while it works through them.
-    run.observer.extra_patience_s = len(values) * _ODD_COPY_S
+    run.observer.patience_s += len(values) * _ODD_COPY_S
     return run.insert(topic, lambda: run.feed.produce(topic, values=values, **fields))
 
 

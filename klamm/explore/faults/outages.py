@@ -49,6 +49,13 @@ _CLOSE_S: Final = 0.2
 """How long a dependency gets to notice that its connection is closed, and to roll back."""
 
 
+def _let_outage_last(run: Run) -> None:
+    """Wait for `--outage`, or until all services have exited. They are restarted only after the outage."""
+    deadline_s = real_time.monotonic() + run.options.outage_s
+    while real_time.monotonic() < deadline_s and not run.processes.have_all_exited:
+        run.sleep(min(_CLOSE_S, max(deadline_s - real_time.monotonic(), 0)))
+
+
 def take_brokers_down(aim: Aim, run: Run) -> bool:
     if (rule := hold(run, aim)) is None:
         return False
@@ -56,7 +63,7 @@ def take_brokers_down(aim: Aim, run: Run) -> bool:
     with run.outage():
         add_event(run.cluster, Event.SIGNALLED, "klamm kills the broker")
         run.cluster.outage()
-        run.sleep(run.options.outage_s)
+        _let_outage_last(run)
         run.cluster.end_outage()
     rule.clear()
     return True
@@ -82,7 +89,7 @@ def keep_refusing(error: str, aim: Aim, run: Run) -> bool:
         if rule is None:
             return False
         run.feed.write_later(share=0.5)
-        run.sleep(run.options.outage_s)
+        _let_outage_last(run)
         rule.clear()
     return True
 
@@ -185,7 +192,7 @@ def take_dependency_down(name: str, run: Run) -> bool:
     with run.outage():
         add_event(run.cluster, Event.DEPENDENCY, f"klamm cuts all connections to {name}, and refuses new ones")
         relay.refuse()
-        run.sleep(run.options.outage_s)
+        _let_outage_last(run)
         relay.accept()
         add_event(run.cluster, Event.DEPENDENCY, f"{name} accepts connections again")
     return True
