@@ -5,6 +5,8 @@ klamm needs no ZooKeeper, but pre-KRaft startup scripts start one and wait for i
 
 from __future__ import annotations
 
+import contextlib
+import signal
 import socket
 import sys
 import threading
@@ -12,12 +14,13 @@ from collections.abc import Sequence
 from typing import Final
 
 DEFAULT_PORT: Final = 2181
+_SIGNAL_S: Final = 0.2
+"""A signal that goes to another thread, or comes just before `accept`, does not wake the main thread."""
 
 
 def run(name: str, arguments: Sequence[str]) -> int:
     from klamm.launch.settings_sources import read_properties
     from klamm.server.config.values import ConfigError
-    from klamm.system.processes import interrupt_on_stop
 
     if len(arguments) != 1 or arguments[0].startswith("-"):
         print(f"USAGE: {name} zookeeper.properties", file=sys.stderr)
@@ -27,18 +30,29 @@ def run(name: str, arguments: Sequence[str]) -> int:
         text = settings.get("clientPort", str(DEFAULT_PORT))
         if not text.isdecimal() or int(text) > 65535:
             raise ValueError(f"clientPort must be a port, not {text!r}")
+        stop_signals = _collect_stop_signals()
         listener = _listen(settings.get("clientPortAddress", ""), int(text))
     except (ConfigError, ValueError, OSError) as error:
         print(f"{name}: {error}", file=sys.stderr)
         return 1
-    interrupt_on_stop()
     with listener:
         print(f"{name}: klamm needs no ZooKeeper; only port {listener.getsockname()[1]} is open", flush=True)
-        try:
-            while True:
-                threading.Thread(target=_respond, args=(listener.accept()[0],), daemon=True).start()
-        except KeyboardInterrupt:
-            return 0
+        listener.settimeout(_SIGNAL_S)
+        while not stop_signals:
+            with contextlib.suppress(TimeoutError):
+                connection, _ = listener.accept()
+                threading.Thread(target=_respond, args=(connection,), daemon=True).start()
+    return 0
+
+
+def _collect_stop_signals() -> list[int]:
+    """Return a list to which each stop signal is added. A KeyboardInterrupt is lost if it is raised in a finalizer."""
+    from klamm.system.calls import SYSTEM
+
+    received: list[int] = []
+    for number in (signal.SIGINT, *SYSTEM.STOP_SIGNALS):
+        signal.signal(number, lambda number, _: received.append(number))
+    return received
 
 
 def _listen(host: str, port: int) -> socket.socket:
