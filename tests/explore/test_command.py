@@ -107,11 +107,11 @@ def test_the_example_of_the_manual_prints_what_the_manual_and_the_readme_show(tm
     write_example(tmp_path)
     done = explore(tmp_path, "--seed", "orders.toml", "--replay", "refused-write:invoices", *BILLING)
     printed = re.search(r"lost refused-write.*?billing.py\n", done.stdout, re.DOTALL)[0]
-    printed = re.sub(r'{"order".*', '{"order": 1, "cents": 350}', printed)  # either partition can be read first
+    printed = re.sub(r'{"order".*', '{"order": 101, "cents": 350}', printed)  # either partition can be read first
     printed = printed.replace(shlex.quote(sys.executable), "python")
     assert printed in GUIDE.read_text("utf-8")
     pictured = "".join(f"{line.text}\n" for line in ElementTree.parse(PICTURE).iterfind("{*}text"))
-    assert printed in re.sub(r'{"order".*', '{"order": 1, "cents": 350}', pictured)
+    assert printed in re.sub(r'{"order".*', '{"order": 101, "cents": 350}', pictured)
 
 
 def test_the_harder_failures_find_bugs_that_one_refused_write_does_not(project):
