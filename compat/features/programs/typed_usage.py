@@ -26,7 +26,7 @@ def blocking(cluster: Cluster) -> None:
     cluster.compact("orders")["removed"]  # type: ignore[typeddict-item]
     cluster.restore(1)["text"]  # type: ignore[typeddict-item]
     cluster.reset(keep=["user"])  # type: ignore[list-item]
-    cluster.node(1, "pause")  # type: ignore[arg-type]
+    cluster.node(1, "freeze")  # type: ignore[arg-type]
 
 
 async def asynchronous(cluster: Cluster) -> None:
