@@ -1,4 +1,5 @@
 # `make run` and `make test` need Python 3.11 or newer and make, and set up everything else.
+# `make help` lists the other targets.
 
 PYTHON ?= python3
 VENV := .venv
@@ -24,21 +25,22 @@ IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 TYPES := types-linux types-darwin types-win32
 SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image soak-packages soak-systems soak-newest
 
-.PHONY: run test test-all check lint types contracts docs wheel wheels archive archives image compat bench clean soak $(TYPES) $(SOAK)
+.PHONY: help run test test-all check lint types contracts docs wheel wheels archive archives image compat bench clean soak
+.PHONY: discard-environment $(TYPES) $(SOAK)
 
 # The tests start hundreds of processes. Without stored bytecode, each compiles klamm again.
 unexport PYTHONDONTWRITEBYTECODE
 
 INSTALLED_FROM := pyproject.toml $(LOCK) hatch_build.py $(wildcard klamm/native/*.[ch])
 
-# An environment is created again if make was killed while creating it, or if make has created it and its Python is gone.
-$(shell [ ! -e $(VENV)/.unfinished ] || rm -rf $(VENV))
-ifneq ($(shell $(BIN)/python -c $(IS_NEW_ENOUGH) 2>/dev/null && echo yes),yes)
-$(shell [ ! -e $(VENV)/.created-by-make ] || rm -rf $(VENV))
-# Release 0.3 did not note who had created an environment. One that make has only used is therefore kept under a new name.
-$(shell [ ! -e $(VENV)/.installed ] || { old=$$(mktemp -d $(VENV).old.XXXXXX) && mv $(VENV) $$old && \
-	echo "$(VENV) had no Python 3.11 or newer, and was moved into $$old" >&2; })
-$(if $(wildcard $(VENV)),$(error $(VENV) has no Python 3.11 or newer, and may be your own: remove or rename it))
+# An environment is unusable if make was killed while creating it, or if its Python is gone or too old.
+# Only a recipe may remove it, because `make -n` also runs every $(shell).
+IS_USABLE := $(shell [ ! -e $(VENV)/.unfinished ] && $(BIN)/python -c $(IS_NEW_ENOUGH) 2>/dev/null && echo yes)
+ifneq ($(wildcard $(VENV)),)
+ifneq ($(IS_USABLE),yes)
+INSTALLED_FROM += discard-environment
+$(VENV)/bin/python clean: discard-environment
+endif
 endif
 
 # The traps remove a half-made environment. `make -B` also runs this rule for one that exists.
@@ -49,6 +51,13 @@ $(VENV)/bin/python:
 		mkdir -p $(VENV) && touch $(VENV)/.unfinished && \
 		$(PYTHON) -m venv $(shell $(PYTHON) -c 'import ensurepip' 2>/dev/null || echo --without-pip) $(VENV) && \
 		mv $(VENV)/.unfinished $(VENV)/.created-by-make && trap - EXIT
+
+# Release 0.3 did not note who had created an environment. One that make has only used is therefore kept under a new name.
+discard-environment:
+	@if [ -e $(VENV)/.unfinished ] || [ -e $(VENV)/.created-by-make ]; then rm -rf $(VENV); \
+	elif [ -e $(VENV)/.installed ]; then old=$$(mktemp -d $(VENV).old.XXXXXX) && mv $(VENV) $$old && \
+		echo "$(VENV) had no Python 3.11 or newer, and was moved into $$old" >&2; \
+	else echo "$(VENV) has no Python 3.11 or newer, and may be your own: remove or rename it" >&2; exit 1; fi
 
 $(VENV)/.installed: $(INSTALLED_FROM) | $(VENV)/bin/python
 	$(call install,.)
@@ -68,6 +77,9 @@ $(VENV)/.kerberos-installed: $(VENV)/.test-installed
 	$(call install,.[kerberos])
 	@$(TOUCH) $@
 
+help: ## this list
+	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { printf "%-10s %s\n", $$1, $$2 }' Makefile
+
 run: $(VENV)/.installed ## a broker on 127.0.0.1:9092 with its data in ./data
 	$(BIN)/klamm start --data-dir data --port 9092
 
@@ -79,17 +91,17 @@ test-all: $(VENV)/.test-installed ## the quick and the slow tests of tests/
 
 check: lint types contracts test-all ## all checks that need only Python
 
-lint: $(STAMP)
+lint: $(STAMP) ## the formatter's check and the linter for Python
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
 
 $(TYPES): types-%: $(STAMP)
 	$(BIN)/mypy --platform $* --cache-dir .mypy_cache/$*
 
-types: $(TYPES)
+types: $(TYPES) ## mypy, for Linux, macOS and Windows
 	$(BIN)/mypy --config-file compat/mypy.ini
 
-contracts: $(STAMP)
+contracts: $(STAMP) ## check which package may import which
 	$(BIN)/lint-imports
 
 # Zensical takes over the .cache directory next to its configuration, and the one here holds Kafka's jars.
@@ -178,5 +190,5 @@ bench: $(STAMP) ## a short comparison with Kafka and kfake, with a plot in .cach
 	mkdir -p .cache
 	$(BIN)/python -m compat.bench --short --json .cache/bench.json
 
-clean:
+clean: ## remove the environment, the build output and all caches
 	rm -rf $(VENV) build dist .cache .mypy_cache .ruff_cache .pytest_cache

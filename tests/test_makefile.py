@@ -34,9 +34,9 @@ def checkout(tmp_path):
     return folder
 
 
-def make(checkout, *options, python=sys.executable, **variables):
+def make(checkout, *options, target=".venv/.installed", python=sys.executable, **variables):
     variables["PATH"] = os.environ["PATH"]
-    command = ["make", ".venv/.installed", f"PYTHON='{python}'", *options]
+    command = ["make", target, f"PYTHON='{python}'", *options]
     return subprocess.run(command, cwd=checkout, env=variables, capture_output=True, text=True, check=False)
 
 
@@ -101,11 +101,28 @@ def test_the_users_own_environment_is_never_deleted(checkout):
     assert len(list(checkout.glob(".venv.old.*/.venv/pyvenv.cfg"))) == 1
 
 
-def test_a_folder_that_make_has_never_used_is_left_alone(checkout):
+@pytest.mark.parametrize("target", [".venv/.installed", "clean"])
+def test_a_folder_that_make_has_never_used_is_left_alone(checkout, target):
     (checkout / ".venv").mkdir()
     (checkout / ".venv/mine").touch()
-    assert "remove or rename it" in make(checkout).stderr
+    assert "remove or rename it" in make(checkout, target=target).stderr
     assert (checkout / ".venv/mine").exists()
+
+
+@pytest.mark.parametrize("marker", [".unfinished", ".created-by-make", ".installed"])
+@pytest.mark.parametrize(("target", "options"), [("test", ["-n"]), ("help", [])])
+def test_a_dry_run_and_help_keep_an_unusable_environment(checkout, marker, target, options):
+    (checkout / ".venv").mkdir()
+    (checkout / ".venv" / marker).touch()
+    assert make(checkout, *options, target=target).returncode == 0
+    assert list(checkout.glob(".venv*/*")) == [checkout / ".venv" / marker]
+
+
+def test_help_lists_every_target_that_has_a_comment(checkout):
+    lines = make(checkout, target="help").stdout.splitlines()
+    listed = dict(line.split(maxsplit=1) for line in lines)
+    assert listed["run"] == "a broker on 127.0.0.1:9092 with its data in ./data"
+    assert len(listed) == (ROOT / "Makefile").read_text().count(" ## ") - 2  # the recipe of `help` has it twice
 
 
 @pytest.mark.parametrize(
