@@ -124,11 +124,11 @@ archives: $(STAMP) ## the release archives in dist/, for five platforms; see doc
 	$(BIN)/python -m tools.release.archives
 
 image: ## build the container image klamm:8.3.0 and try it; needs Docker or podman
-	$(PYTHON) -m compat.image
+	$(PYTHON) -m compat.features.image
 
 compat: $(STAMP) ## tests with real clients and real Kafka; needs Java 17, Maven, Go and Node
 	$(BIN)/python -m pytest compat -n 2 --dist loadfile -p no:cacheprovider
-	$(BIN)/python -m compat.kafka_python.integration --target klamm
+	$(BIN)/python -m compat.clients.kafka_python.integration --target klamm
 
 soak: $(SOAK) ## all that is too long for CI, or depends on chance or on the machine; CONTRIBUTING.md lists the parts
 
@@ -151,8 +151,8 @@ soak-seeds: $(STAMP)
 	$(BIN)/python -m tests.sim.applications --seeds 500 --from $(SEED)
 	$(BIN)/python -m tests.sim.resets --seeds 1000 --from $(SEED)
 	$(BIN)/python -m tests.sim.nodes --workload steady --seeds 50 --from $(SEED) --busy --snapshots
-	$(BIN)/python -m compat.differential.sequences --count 100 --seed $(SEED)
-	$(BIN)/python -m compat.differential.sequences --count 100 --seed $(SEED) --restarts
+	$(BIN)/python -m compat.kit.differential.sequences --count 100 --seed $(SEED)
+	$(BIN)/python -m compat.kit.differential.sequences --count 100 --seed $(SEED) --restarts
 
 soak-mutants: $(STAMP)
 	for subject in transactions shares acls log cleaner; do $(BIN)/python -m tests.mutants $$subject || exit; done
@@ -163,14 +163,14 @@ soak-compat: $(STAMP) $(VENV)/.kerberos-installed
 		--ignore compat/features/console
 	$(BIN)/python -m pytest compat/features/console --soak -p no:cacheprovider # Chromium fails if networks change
 	$(BIN)/python -m pytest compat/features/proxy -p no:cacheprovider --target kafka
-	$(BIN)/python -m compat.kafka_python.new_consumers
-	$(BIN)/python -m compat.earlier_releases --all
+	$(BIN)/python -m compat.clients.kafka_python.new_consumers
+	$(BIN)/python -m compat.features.earlier_releases --all
 
 soak-kills: $(STAMP)
-	$(BIN)/python -m compat.kill_loop --target klamm --rounds 20
-	$(BIN)/python -m compat.transaction_kills --rounds 20
-	$(BIN)/python -m compat.cluster_kill --rounds 20
-	$(BIN)/python -m compat.rolling_restart
+	$(BIN)/python -m compat.chaos.kill_loop --target klamm --rounds 20
+	$(BIN)/python -m compat.chaos.transaction_kills --rounds 20
+	$(BIN)/python -m compat.chaos.cluster_kill --rounds 20
+	$(BIN)/python -m compat.chaos.rolling_restart
 
 soak-image: $(STAMP)
 	.ci/image --soak

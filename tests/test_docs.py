@@ -34,6 +34,10 @@ def text(page):
     return page.read_text(encoding="utf-8")
 
 
+def is_generated(page):
+    return re.search(r"^<!-- Generated", text(page), re.MULTILINE) is not None
+
+
 @pages
 def test_links(page):
     for path, fragment in re.findall(r"\]\((?!https?:)([^)#\s]*)#?([^)\s]*)\)", text(page)):
@@ -48,6 +52,8 @@ def test_links(page):
 def test_modules_targets_and_files(page):
     for module in re.findall(r"python -m ((?:klamm|compat|tests|tools)(?:\.\w+)+)", text(page)):
         assert importlib.util.find_spec(module), module
+        path = ROOT / module.replace(".", "/")
+        assert path.is_dir() or path.with_suffix(".py").exists() or is_generated(page), f"{module} is a short name"
     for target in re.findall(r"(?:`|^ *)make ([a-z-]+)(?:`|  |$)", text(page), re.MULTILINE):
         assert re.search(rf"^{target}:", text(ROOT / "Makefile"), re.MULTILINE), target
     for path in re.findall(r"`((?:klamm|compat|tests|tools|docs)/[\w./-]*)`", text(page)):
@@ -63,6 +69,13 @@ def test_commands_that_are_not_run_have_valid_options(page):
         is_synopsis = "[" in line or "..." in line
         if not is_synopsis and words[0] in COMMANDS:
             parser(words[0]).parse_args(words)
+
+
+@pytest.mark.parametrize(
+    "name", ["kafka_python", "damage", "kill_loop", "cluster_tools", "release", "earlier_releases", "differential"]
+)
+def test_the_short_names_of_compats_commands_work(name):
+    assert importlib.util.find_spec(f"compat.{name}")
 
 
 def test_the_messages_of_troubleshooting_are_klamms():
