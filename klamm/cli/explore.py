@@ -59,7 +59,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--config", type=Path, metavar="FILE", help="these options as a TOML file; the command line overrides it")
     add("--quick", action="store_true", help="try only the faults that find the most bugs, and list the others")
     add("--exactly-once", action="store_true", help="also fail for duplicates and for reading aborted records")
-    add("--strict", action="store_true", help="like --fail-on untested, except for the gaps that are new since 0.3")
+    add("--strict", action="store_true", help="like --fail-on untested, except for the gaps that upgrades have added")
     text = "also fail for this verdict, such as reordered, blocked or untested; can be repeated"
     add("--fail-on", **many, metavar="VERDICT", help=text)
     add("--accept", type=Path, metavar="FILE", help="known findings that do not fail, as lines or as a --json file")
@@ -175,6 +175,10 @@ def _with_settings_file(given: argparse.Namespace) -> argparse.Namespace:
     except argparse.ArgumentError as error:
         raise ValueError(f"--config {given.config}: {error}") from None
     merged.words = command
+    if given.quick:  # each of these two options overrides the other one in the file
+        merged.budget = None
+    if given.budget:
+        merged.quick = False
     for name, value in vars(given).items():
         if name in _LISTS:
             setattr(merged, name, [*getattr(merged, name), *value])  # all these options share one default list

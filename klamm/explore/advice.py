@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.explore.faults.fault import ABORTS, OFFSET_GAPS, Kind
+from klamm.explore.faults.in_the_log import ODD_KEY
 from klamm.explore.verdicts import Verdict
 from klamm.tuples import NamedTuple
 
@@ -107,18 +108,16 @@ _READ_COMMITTED: Final = _Fix(
         "kafkajs": "Do not set readUncommitted.",
     },
 )
-_ACKNOWLEDGE_LAST: Final = _Fix(
-    "Acknowledge an item only when its output is safe: acknowledged in turn, or stored for a retry until it is."
-)
+_ACKNOWLEDGE_LAST: Final = _Fix("Acknowledge an item only when its output is written, or is stored for a retry.")
 _REWIND: Final = _Fix("If a transaction fails, abort it and go back to the committed offsets, or exit.")
 _RETRY_THE_CALL: Final = _Fix(
     "Do not commit the input until its call to the dependency has succeeded: keep retrying, or exit."
 )
-_SKIP_OR_DIVERT: Final = "skip it, or write it to a dead-letter topic."
+_SKIP_OR_DIVERT: Final = "Get past a record that can never be processed: skip it, or write it to a dead-letter topic."
 _GET_PAST: Final = {
-    Kind.TOMBSTONE: _Fix("Get past a record whose value is null: skip it, or treat it as a deletion."),
-    Kind.GARBAGE: _Fix(f"Get past a record that cannot be parsed: {_SKIP_OR_DIVERT}"),
-    Kind.ODD_FIELD: _Fix(f"Get past a record that is invalid, or that a database refuses: {_SKIP_OR_DIVERT}"),
+    Kind.TOMBSTONE: _Fix(f"{_SKIP_OR_DIVERT} This one has no value, no headers, and the key {ODD_KEY}."),
+    Kind.GARBAGE: _Fix(f"{_SKIP_OR_DIVERT} This one has a binary value, no headers, and the key {ODD_KEY}."),
+    Kind.ODD_FIELD: _Fix(f"{_SKIP_OR_DIVERT} This one has an odd value in one field, and the key {ODD_KEY}."),
 }
 """In these faults, nothing fails, so only the added record can have stopped the application."""
 

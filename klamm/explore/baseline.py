@@ -99,6 +99,7 @@ def learn(options: Options, cancelled: threading.Event) -> tuple[Setup, Baseline
         is_test=False,
         can_kill=True,
         holds_back=setup.part_count > 1,
+        has_last_part=setup.part_count == ALL_PARTS,
         own_inputs=behaviour.inputs,
         can_repeat_input=bool(behaviour.inputs or options.input) or _resumes_its_work(setup, cancelled),
         later_writes=second.later_writes,

@@ -49,8 +49,9 @@ def _take(values: list[T], share: float = 1) -> list[T]:
 
 
 def _take_all_but_one(values: list[T]) -> list[T]:
-    taken = values[:-1]
-    del values[:-1]
+    """Remove all but the last value from the list, and return them. A single value is taken too."""
+    taken = values[: max(len(values) - 1, 1)]
+    del values[: len(taken)]
     return taken
 
 

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 _LAST_WRITE_S: Final = 0.2
 """How long an application that has written and committed everything gets to write a duplicate."""
+_FLOOD_FACTOR: Final = 1000
+"""An application that writes a record for each unit of a huge quantity would fill the memory before it is `stuck`."""
 
 
 class OutputParts(NamedTuple):
@@ -75,6 +77,8 @@ class Ending:
         self._fault = fault
         self._can_see_output = bool(expectation.topics or run.options.check)
         run.observer.measure_output = self._work_done
+        if fault.adds_valid_records:
+            run.observer.output_max = _FLOOD_FACTOR * (expectation.count + fault.odd_records)
 
     def carry_out(self, *, has_struck: bool) -> Ended:
         """Run the phases. `has_struck` is whether klamm has seen the fault take effect."""
@@ -87,7 +91,7 @@ class Ending:
             return Ended(RunFacts(has_struck=False), unaided=no_phase, final=no_phase)
 
         was_signalled = run.processes.was_signalled  # read before klamm itself stops the application
-        if self._fault.expects_loss:
+        if self._fault.expected is Verdict.LOST:
             run.observer.patience_s = 0
         self._send_further_input()
         unaided = self._wait_and_stop()
@@ -154,8 +158,10 @@ class Ending:
         """Stop the application, and complete the phase's result with its final output and the user's check."""
         run = self._run
         work_before_stop = self._work_left_in_topics()
-        has_stalled = before_stop.phase.end is WaitEnd.NO_PROGRESS and before_stop.phase.has_unread_input
-        run.processes.stop(is_stalled=has_stalled)
+        if run.observer.is_flooded:
+            run.processes.kill()
+        else:
+            run.processes.stop(is_stalled=before_stop.phase.has_stalled and self._fault.expected is Verdict.STUCK)
         run.observer.look(is_final=True)
         rows = run.read_outside_output()
         difference = self._difference(rows, run.feed.doubts())

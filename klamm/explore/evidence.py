@@ -105,6 +105,13 @@ class Investigation:
             return False
         if self._ended.was_interrupted and passed_ms >= self._ended.last_start_ms:
             return False  # the interrupted process has not done that
-        # With an outbox, the application rightly passes its input once the row is stored, and loses the record later.
-        may_have_outbox = bool(self._run.options.dependencies) or self._run.has_files
-        return not may_have_outbox or all(each.topic == ROWS for each in lost)
+        return not self._may_have_outbox(lost)
+
+    def _may_have_outbox(self, lost: Sequence[DecodedRecord]) -> bool:
+        """With an outbox, the application rightly passes its input once that is stored, and loses the record later."""
+        options = self._run.options
+        if self._run.has_files:
+            return True
+        if all(each.topic == ROWS for each in lost):  # one store is the output itself
+            return len(options.dependencies) > 1
+        return bool(options.dependencies or options.before)

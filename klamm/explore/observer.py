@@ -6,6 +6,7 @@ All topic names are stable ones (`names.py`).
 from __future__ import annotations
 
 import contextlib
+import math
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -65,6 +66,7 @@ class Observer(ABC):
         """The wall time of the latest start."""
         self.patience_s = options.patience_s
         """How long the application may make no progress, unless its usual pauses are longer."""
+        self.output_max = math.inf
         self._looked_ms = 0
         self._started_s = real_time.monotonic()
         self._changed_s = self._started_s
@@ -198,6 +200,10 @@ class Observer(ABC):
     def running_s(self) -> float:
         """The time since the latest start."""
         return real_time.monotonic() - self._started_s
+
+    @property
+    def is_flooded(self) -> bool:
+        return record_count(self.output) > self.output_max
 
     @property
     def is_out_of_patience(self) -> bool:

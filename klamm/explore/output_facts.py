@@ -78,6 +78,11 @@ def output_facts(
     is_for_odd_records = fault.odd_records > 0 and not difference.outstanding
     is_replaced = unknown > 0 and not is_for_odd_records and not has_new_topic
     may_be_overwritten = fault.addition is Addition.ALTERED_COPY and bool(difference.wrong)
+    # An accepted copy may have used up the stock or the quota that a missing record needed.
+    has_accepted_copy = bool(difference.repeated) or any(
+        each.topic in expectation.topics for each in difference.unknown
+    )
+    may_be_displaced = fault.adds_valid_records and has_accepted_copy and bool(difference.outstanding)
     may_be_totals = all(each.topic in expectation.possible_totals for each in difference.missing)
     return OutputFacts(
         addition=fault.addition,
@@ -89,5 +94,5 @@ def output_facts(
         has_wrong_value=bool(difference.wrong_values("other")),
         is_diverted=is_diverted,
         lacks_dead_letters=is_diverted and missing > 0 and not are_all_kept(difference, expectation, inputs),
-        has_other_records=is_replaced or may_be_overwritten or bool(difference.unjudged),
+        has_other_records=is_replaced or may_be_overwritten or may_be_displaced or bool(difference.unjudged),
     )

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from klamm.schemas.record_json import DecodedRecord
     from klamm.testing.applications.launches import CommandLaunch
 
-_POLL_S: Final = 0.1
+POLL_S: Final = 0.1
 _SETTLED_S: Final = 0.3
 """How long an application that has committed its input gets for its last write, between two parts of the input."""
 
@@ -102,8 +102,8 @@ class Run(ABC):
 
     @property
     def is_stuck(self) -> bool:
-        """Whether the application keeps crashing, or has made no progress for a long time."""
-        return self.processes.is_crash_looping or self.observer.is_out_of_patience
+        """Whether the application keeps crashing, writes without end, or has made no progress for a long time."""
+        return self.processes.is_crash_looping or self.observer.is_flooded or self.observer.is_out_of_patience
 
     def sleep(self, duration_s: float) -> None:
         if self.processes.cancelled.wait(duration_s):
@@ -127,7 +127,7 @@ class Run(ABC):
                     return False
             if self.is_stuck or real_time.monotonic() > deadline_s:
                 return False
-            self.sleep(_POLL_S)
+            self.sleep(POLL_S)
 
     @abstractmethod
     def _watching(self) -> contextlib.AbstractContextManager[object]:

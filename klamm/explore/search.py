@@ -31,7 +31,7 @@ _SELF_EVIDENT: Final = (Verdict.REORDERED, Verdict.BLOCKED)
 
 
 class Listener(NamedTuple):
-    """`on_progress` gets the number of faults that are done, and their total. `on_finding` gets each confirmed one."""
+    """`on_progress` gets the number of faults that are done, and their total. `on_finding` gets each finding."""
 
     on_progress: Callable[[int, int], None] = lambda done, total: None
     on_finding: Callable[[faults.Fault, Outcome], None] = lambda fault, outcome: None
@@ -168,6 +168,16 @@ class Search:
                     self._skipped.append(task.fault)
 
     def _try(self, fault: faults.Fault) -> Outcome:
+        """Try a fault, and then its earlier form unless it has failed. Returns the more telling outcome."""
+        outcome = self._confirmed(fault)
+        is_enough_for_quick = self.baseline.options.is_quick and outcome.verdict not in _REMEDIES
+        if fault.earlier_form is None or self._fails(outcome.verdict) or is_enough_for_quick:
+            return outcome
+        earlier = self._confirmed(fault.earlier_form)
+        is_first_finding = earlier.verdict in FINDINGS and outcome.verdict not in FINDINGS
+        return earlier if self._fails(earlier.verdict) or is_first_finding else outcome
+
+    def _confirmed(self, fault: faults.Fault) -> Outcome:
         """Make a run, and repeat it if it has a finding that fails. One that does not come again is no finding."""
         first = self._conclusive(fault)
         if self.is_replay or not self._needs_confirmation(first):
@@ -187,18 +197,20 @@ class Search:
         return first._replace(verdict=Verdict.UNCONFIRMED, effect=effect, advice="")
 
     def _repeat(self, fault: faults.Fault, first: Outcome) -> Outcome:
-        """Make the second run. The first has shown that lost output does not come late, so try short waits first."""
-        if first.verdict == Verdict.LOST and first.has_timed_out:
-            second = self._once(fault._replace(expects_loss=True))
-            if second.verdict == Verdict.LOST:
+        """Make the second run. If the first has shown that waiting does not help, try shorter waits first."""
+        if first.verdict in FAILURES and first.has_timed_out:
+            second = self._once(fault._replace(expected=first.verdict))
+            if second.verdict == first.verdict:
                 return second
         return self._conclusive(fault)
+
+    def _fails(self, verdict: Verdict) -> bool:
+        return verdict in FAILURES or verdict in self.baseline.options.failing
 
     def _needs_confirmation(self, outcome: Outcome) -> bool:
         if outcome.verdict not in FINDINGS or outcome.verdict in _SELF_EVIDENT:
             return False
-        failing = (*FAILURES, *self.baseline.options.failing)
-        return any(each in failing and each not in _SELF_EVIDENT for each in (outcome.verdict, *outcome.also))
+        return any(self._fails(each) and each not in _SELF_EVIDENT for each in (outcome.verdict, *outcome.also))
 
     @cached_property
     def _hangs_without_a_fault(self) -> bool:

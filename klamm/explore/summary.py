@@ -92,9 +92,8 @@ def summarize(search: Search, policy: Policy, replay_of: Callable[[str], str]) -
 
 def finding_of(fault: Fault, outcome: Outcome, policy: Policy, replay: str) -> FindingJson:
     def accepts(verdict: Verdict | None) -> bool:
-        return policy.accepts(
-            verdict, fault.name, fault.base, *fault.relatives
-        )  # a fault's harder forms show the same bug
+        # A fault's harder forms and relatives show the same bug.
+        return policy.accepts(verdict, fault.name, fault.base, *fault.relatives)
 
     is_accepted = accepts(outcome.verdict) or accepts(outcome.former_verdict)
     unaccepted = [each for each in outcome.also if not accepts(each)]
@@ -171,14 +170,22 @@ def _tested(search: Search, struck: Sequence[str]) -> str:
     if targets := sorted({faults[name].target for name in struck} - {""}):
         text += f", aimed at {', '.join(targets)}"
     text += "."
-    if search.deeper_count and not baseline.abilities.is_test:
-        budget = "a larger --budget" if baseline.options.budget_s else "--budget"
-        text += f" {search.deeper_count} more, at later requests, need {budget}."
+    if search.deeper_count:
+        text += f" {search.deeper_count} more, at later requests, need {_way_to_deeper_faults(search)}."
     if merged := ", ".join(baseline.expectation.merged):
         text += f" The application merges updates in {merged}, so only the last value of each key counts there."
     if ordered := ", ".join(baseline.expectation.ordered):
         text += f" klamm has checked the order within each key in {ordered}."
     return text
+
+
+def _way_to_deeper_faults(search: Search) -> str:
+    options = search.baseline.options
+    if search.baseline.abilities.is_test:
+        return "--klamm-replay FAULT@N"
+    if options.is_quick:
+        return "--budget in place of --quick"
+    return "a larger --budget" if options.budget_s else "--budget"
 
 
 def has_struck(summary: Summary) -> bool:

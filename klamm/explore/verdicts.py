@@ -104,6 +104,10 @@ class Phase(NamedTuple):
     is_overdue: bool = False
     """Whether output is overdue after the stop."""
 
+    @property
+    def has_stalled(self) -> bool:
+        return self.end is WaitEnd.NO_PROGRESS and self.has_unread_input
+
 
 class Help(Enum):
     """The overdue output that has come only through klamm's own action. If several apply, the last one counts."""
@@ -209,19 +213,18 @@ def judge_halt(phase: Phase, run: RunFacts) -> Judgement | None:
     still_lags = phase.has_unread_input and not phase.has_committed and not run.ends_with_odd_record
     if phase.end is WaitEnd.KEPT_RETURNING and (phase.is_overdue or still_lags):
         return _stuck(Reason.KEEPS_EXITING, run)
-    has_stalled = phase.end is WaitEnd.NO_PROGRESS and phase.has_unread_input
     if phase.input is Input.INCOMPLETE:  # the output is bound to be short, so only the lag counts
-        if has_stalled and still_lags:
+        if phase.has_stalled and still_lags:
             return _stuck(Reason.INPUT_UNREAD, run)
         return Judgement(Verdict.UNFINISHED, Reason.INPUT_NOT_ACCEPTED)
     # If all output is there, unread input does no harm: it is a transaction marker, for example.
-    if has_stalled and phase.is_overdue:
+    if phase.has_stalled and phase.is_overdue:
         # An altered copy that overwrites its original also leaves output overdue. Then only the lag counts.
         has_other_output = run.output.has_other_records or run.output.check is Check.FAILED
         if run.output.addition is Addition.ALTERED_COPY and has_other_output and not still_lags:
             return Judgement(Verdict.UNFINISHED, Reason.INPUT_UNREAD)
         return _stuck(Reason.INPUT_UNREAD, run)
-    if has_stalled and not run.can_see_output and not phase.has_committed:
+    if phase.has_stalled and not run.can_see_output and not phase.has_committed:
         return _stuck(Reason.INPUT_UNREAD, run) if still_lags else Judgement(Verdict.UNFINISHED, Reason.INPUT_UNREAD)
     return None
 

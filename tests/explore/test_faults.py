@@ -179,11 +179,11 @@ def test_work_without_a_group_gets_a_second_instance():
 
 
 def test_each_field_of_a_json_object_is_invalid_once():
-    assert copies_of(b'{"id": 1, "by": {"name": "ann"}}').values[:2] == [
+    assert copies_of(b'{"id": 1, "by": {"name": "ann"}}').invalid == [
         b'{"id": "zzz", "by": {"name": "ann"}}',
         b'{"id": 1, "by": {"name": "zzz"}}',
     ]
-    assert [copies_of(value).values for value in (None, b"\xff", b"[1]")] == [[], [], []]
+    assert [list(copies_of(value).invalid) for value in (None, b"\xff", b"[1]")] == [[], [], []]
 
 
 def test_each_field_has_a_value_that_passes_a_validator_but_not_a_database():
@@ -196,7 +196,7 @@ def test_each_field_has_a_value_that_passes_a_validator_but_not_a_database():
             cups CONSTRAINT cups CHECK (cups < 2147483648))"""
     )
     refused = []
-    for copy in [order, *map(json.loads, copies_of(json.dumps(order).encode()).values)]:
+    for copy in [order, *map(json.loads, copies_of(json.dumps(order).encode()).unstorable)]:
         try:
             row = (copy["orderId"], copy["name"], str(uuid.UUID(copy["user"])), int(copy["items"][0]["cups"]))
         except (ValueError, TypeError):
@@ -218,3 +218,19 @@ def test_the_fields_and_values_that_get_no_odd_copy_are_gaps():
 
 def test_a_commit_that_comes_later_than_a_write_can_be_held_is_a_gap():
     assert [*planned(BILLING._replace(commit_delay_s=30))[2]] == ["early-commits"]
+
+
+def test_the_commits_in_a_retry_topic_beside_changelogs_and_those_of_another_group_are_not_forgotten():
+    between = ["a-changelog", "b-changelog", "c-changelog", "retries"]
+    behaviour = BILLING._replace(written=["invoices", *between], internal=between, committed=["orders", "retries"])
+    assert "kill-before-commit:retries" in planned(behaviour)[0]
+    topics = ["orders", "refunds"]
+    behaviour = BILLING._replace(inputs=topics, committed=topics, groups={topic: [topic] for topic in topics})
+    behaviour = behaviour._replace(samples={topic: {"key": b"ann"} for topic in topics})
+    deeper = plan(behaviour, COMMAND, Options()).deeper
+    assert {each.limit.subject for each in deeper if each.limit} == {"commits:refunds"}
+
+
+def test_only_the_requests_that_klamm_0_4_has_cut_can_fail_strict():
+    usual, _ = at_the_database(Traffic(7), input="send")
+    assert [nth for nth in range(1, 8) if usual[f"cut-request:db@{nth}"].is_new] == [6, 7]

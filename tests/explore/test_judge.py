@@ -97,7 +97,7 @@ REFUSED = Evidence(Kind.REFUSED_WRITE, has_refused_write=True, has_given_up_inpu
         ("lost", REFUSED._replace(has_failed_transaction=True), "go back"),
         ("lost", Evidence(Kind.ERROR_STATUS, has_given_up_input=True), "until its call to the dependency"),
         ("lost", Evidence(Kind.BROKER_DOWN, was_interrupted=True, has_skipped=True), "earliest"),
-        ("stuck", Evidence(Kind.GARBAGE), "Get past a record that cannot be parsed"),
+        ("stuck", Evidence(Kind.GARBAGE), "Get past a record"),
         ("read_aborted", Evidence(Kind.ABORTED_RECORD, reads_uncommitted=True), "Read only committed"),
         ("duplicated", Evidence(Kind.BROKER_DOWN, has_unanswered_write=True), "idempotent"),
     ],

@@ -327,6 +327,11 @@ def test_an_accepted_loss_at_a_dependency_covers_its_error_status(tmp_path):
     assert [each.fault for each in search.outcomes if each.verdict == "lost"] == ["cut-request:api", "error-status:api"]
     (tmp_path / "accepted").write_text("lost cut-request:api")
     assert run_command(["--accept", tmp_path / "accepted", "--", "app"], lambda *_: search) == 0
+    longer = baseline._replace(abilities=COMMAND._replace(traffic={"api": Traffic(2, protocol=Protocol.HTTP_1)}))
+    search, runs = searched({"error-status:api@1": "lost"}, baseline=longer)
+    (tmp_path / "accepted").write_text("lost cut-request:api@1")
+    assert "error-status:api@1" in runs
+    assert run_command(["--accept", tmp_path / "accepted", "--", "app"], lambda *_: search) == 0
 
 
 def test_fix_is_printed_only_for_a_known_cause(capsys, tmp_path):
@@ -350,8 +355,20 @@ def test_a_loss_is_confirmed_with_short_waits_and_any_other_result_of_those_does
     def once(fault):
         if fault.name != REFUSED:
             return Outcome(fault.name, "passed", "", "")
-        runs.append(fault.expects_loss)
-        return Outcome(fault.name, hurried if fault.expects_loss else "lost", "", "", has_timed_out=True)
+        runs.append(fault.expected == "lost")
+        return Outcome(fault.name, hurried if fault.expected else "lost", "", "", has_timed_out=True)
 
     (search := Search(BASELINE, once, ())).work()
     assert runs == expected and search.outcomes[0].verdict == "lost"
+
+
+@pytest.mark.parametrize("name", ["kill-after-commit@last", "odd-field:orders"])
+@pytest.mark.parametrize(
+    ("verdicts", "expected"),
+    [("passed lost", "lost"), ("unknown lost", "lost"), ("unknown passed", "unknown"), ("lost lost passed", "lost")],
+)
+def test_a_fault_that_has_changed_is_also_tried_as_klamm_0_4_injected_it(name, verdicts, expected):
+    behaviour = BILLING._replace(first_values={"orders": b'{"id": 1}'})
+    baseline = BASELINE._replace(behaviour=behaviour, abilities=COMMAND._replace(has_last_part=True))
+    search, _ = searched({name: verdicts}, baseline=baseline)
+    assert {each.fault: each.verdict for each in search.outcomes}[name] == expected

@@ -4,7 +4,10 @@ import itertools
 
 import pytest
 
+from klamm.explore.faults import Fault
+from klamm.explore.output_facts import output_facts
 from klamm.explore.outputs import Expectation
+from klamm.explore.verdicts import judge_output
 from tests.explore.examples import record, verdict
 
 serial = itertools.count()
@@ -189,3 +192,13 @@ def test_a_small_id_can_be_named_after_the_input_topic(letter):
 
     output = with_ids(1, 3) | {"dead": [record(letter, "dead")]}
     assert verdict(Expectation([with_ids(1, 2, 3)] * 2), output, inputs=orders(1, 2, 3)) == "passed"
+
+
+def test_a_record_that_a_valid_copy_may_have_displaced_is_not_lost():
+    shipped = [record({"order": number}) for number in (101, 102)]
+    expectation = Expectation([{"invoices": shipped}] * 2)
+    sold_out = record({"order": 102}, "sold-out")
+    output = {"invoices": [shipped[0], record({"order": 7_000_000})], "sold-out": [sold_out]}
+    invalid = Fault("odd-field", "orders", "", bool, 4)
+    for fault, expected in (invalid, "lost"), (invalid._replace(earlier_form=invalid), "unknown"):
+        assert judge_output(output_facts(expectation.compare(output), expectation, fault, ())) == expected

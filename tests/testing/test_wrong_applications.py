@@ -308,3 +308,25 @@ def test_a_function_that_cannot_run_says_so(cluster):
     assert list(cluster.run(lambda: generator()).wait()) == [None]
     with pytest.raises(RuntimeError, match=r"For trio, use run\(trio.run, main\), or a command"):
         cluster.run(trio.sleep, 1).wait()
+
+
+def test_a_task_that_has_died_unseen_causes_a_warning_that_never_fails(cluster, monkeypatch):
+    has_left = threading.Event()
+
+    async def consume():
+        with member(cluster):
+            cluster.wait(group="g", lag=0)
+            raise KeyError("cups")
+
+    async def main():
+        await asyncio.gather(consume(), return_exceptions=True)
+        has_left.set()
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr("klamm.testing.applications.application._CLEANUP_S", 0)
+    cluster.produce("t", "tea")
+    with warnings.catch_warnings(record=True) as shown:
+        warnings.simplefilter("error", KlammWarning)
+        with cluster.run(main):
+            has_left.wait()
+    assert ["had left group g" in str(each.message) for each in shown] == [True]

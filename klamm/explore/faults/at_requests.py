@@ -128,13 +128,16 @@ def await_early_commit(run: Run) -> None:
         run.until(lambda: not run.observer.is_behind, stall_s)
 
 
-def kill_at_the_end(run: Run) -> bool:
+def kill_at_the_end(run: Run, *, holds_back: bool = False) -> bool:
     """Kill the application once it has committed all input. That loses any record that is still being processed.
 
-    No input is held back: only the commit of the very last record can overtake the one before it.
+    With `holds_back`, the last record comes only after the kill. Which commit overtakes a slow record depends on that.
     """
     run.begin()
-    run.feed.write_last()
+    if holds_back:
+        run.feed.write_later()
+    else:
+        run.feed.write_last()
     if not run.until(lambda: run.feed.is_delivered and run.observer.has_fetched and not run.observer.is_behind):
         return False
     run.processes.kill()

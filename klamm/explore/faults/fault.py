@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
 from klamm.explore.gaps import Gap
-from klamm.explore.verdicts import Addition
+from klamm.explore.verdicts import Addition, Verdict
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -94,8 +94,9 @@ class Fault(NamedTuple):
     - `relatives` are other faults that usually show the same bug. A finding that is accepted for one is accepted here.
     - `brokers` and `settings` are what its cluster needs.
     - With `is_patient`, the run waits for all of `--patience` unless it sees the complete output.
-    - With `expects_loss`, an earlier run has waited for its missing output in vain, so this one need not wait as long.
-    - `is_added` marks a fault of an old kind that klamm 0.4 did not try by default.
+    - `expected` is the verdict of an earlier run that has waited in vain, so that this one need not wait as long.
+    - `earlier_form` is the fault as klamm 0.4 injected it, if that can find a bug which this form misses.
+    - `is_added` marks a fault whose kind klamm 0.3 had, but which no earlier release has tried by default.
     - `limit` is set if a limit of the default search leaves this fault to a time budget. It is the gap until then.
     """
 
@@ -111,7 +112,8 @@ class Fault(NamedTuple):
     settings: Mapping[str, str] = {}
     partition: int | None = None
     is_patient: bool = False
-    expects_loss: bool = False
+    expected: Verdict | None = None
+    earlier_form: Fault | None = None
     relatives: Sequence[str] = ()
     is_added: bool = False
     limit: Gap | None = None
@@ -130,7 +132,7 @@ class Fault(NamedTuple):
     @property
     def is_new(self) -> bool:
         """Whether earlier accept files cannot list this fault's gaps, so that `--strict` allows them."""
-        return self.is_added or self.kind in _ADDED_SINCE_0_3
+        return self.is_added or self.earlier_form is not None or self.kind in _ADDED_SINCE_0_3
 
     def gap(self, reason: str, remedy: str) -> Gap:
         return Gap(self.name, reason, remedy, self.is_new)
@@ -146,6 +148,11 @@ class Fault(NamedTuple):
     @property
     def adds_copies(self) -> bool:
         return self.addition in (Addition.ABORTED_COPY, Addition.ALTERED_COPY)
+
+    @property
+    def adds_valid_records(self) -> bool:
+        """Whether the application may accept an added record as a new one, which can rightly change later output."""
+        return self.kind == Kind.ODD_FIELD and self.earlier_form is not None
 
     @property
     def shifts_offsets(self) -> bool:

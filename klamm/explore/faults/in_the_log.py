@@ -27,6 +27,7 @@ _REMOVED: Final = 10
 _PASSES_MAX: Final = 5
 """Compaction needs two passes, because the first leaves the tombstone."""
 _ODD_COPY_S: Final = 1.0
+"""Further patience for each odd copy. An application that does not commit what it skips seems to make no progress."""
 PADDING_BYTES: Final = 400_000
 """Three records of this size exceed the megabyte that common clients fetch from a partition, and one can be written."""
 
@@ -39,7 +40,6 @@ def add_odd_record(value: bytes | None, topic: str, run: Run) -> bool:
 def add_odd_copies(values: Sequence[bytes], topic: str, run: Run) -> bool:
     sample = _sample(run, topic)
     fields = {"key": ODD_KEY, "partition": sample["partition"], "headers": sample["headers"]}
-    # An application that does not commit the records that it skips makes no progress while it works through them.
     run.observer.patience_s += len(values) * _ODD_COPY_S
     return run.insert(topic, lambda: run.feed.produce(topic, values=values, **fields))
 

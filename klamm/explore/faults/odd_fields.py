@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Final
 
@@ -27,29 +27,40 @@ _NEW_IDS_FROM: Final = 7_000_000
 
 
 class OddCopies(NamedTuple):
-    values: list[bytes]
+    """A validator should refuse the `invalid` copies. The `unstorable` ones may fail only in a database."""
+
+    invalid: Sequence[bytes] = ()
+    unstorable: Sequence[bytes] = ()
     has_further_fields: bool = False
 
 
 def copies_of(value: bytes | None) -> OddCopies:
-    """Return up to two copies of a JSON object for each of its first fields. Any other value has no copies.
-
-    One copy has a value that a validator should refuse. The other has one that passes most validators, but that a
-    database may refuse.
-    """
+    """Return up to two copies of a JSON object for each of its first fields. Any other value has no copies."""
+    content = _object_in(value)
     try:
-        content = json.loads(value or b"")
-        if not isinstance(content, dict):
-            return OddCopies([])
         invalid = list(islice(_invalid_copies(content), FIELDS_MAX + 1))
         unstorable = list(islice(_unstorable_copies(content), FIELDS_MAX + 1))
-        copies = invalid[:FIELDS_MAX]
-        for number, copy in enumerate(unstorable[:FIELDS_MAX]):
-            copies.append(_with_new_id(copy, content, number))
-        values = [json.dumps(each).encode() for each in copies]
+        with_ids = [_with_new_id(copy, content, number) for number, copy in enumerate(unstorable)]
+        return OddCopies(
+            invalid=[json.dumps(each).encode() for each in invalid[:FIELDS_MAX]],
+            unstorable=[json.dumps(each).encode() for each in with_ids[:FIELDS_MAX]],
+            has_further_fields=max(len(invalid), len(unstorable)) > FIELDS_MAX,
+        )
+    except RecursionError:
+        return OddCopies()
+
+
+def has_other_fields(value: bytes | None, first: bytes | None) -> bool:
+    """Return whether a JSON object has a field that the first one lacks, as another type of event does."""
+    return not _object_in(value).keys() <= _object_in(first).keys()
+
+
+def _object_in(value: bytes | None) -> dict[str, object]:
+    try:
+        content = json.loads(value or b"")
     except (ValueError, RecursionError):
-        return OddCopies([])
-    return OddCopies(values, has_further_fields=max(len(invalid), len(unstorable)) > FIELDS_MAX)
+        return {}
+    return content if isinstance(content, dict) else {}
 
 
 def _invalid_copies(content: dict[str, object]) -> Iterator[dict[str, object]]:

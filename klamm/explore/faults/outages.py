@@ -25,6 +25,7 @@ from klamm.explore.history import (
 )
 from klamm.explore.items import item_numbers
 from klamm.explore.options import ExploreError
+from klamm.explore.run import POLL_S
 from klamm.system import real_time
 from klamm.tuples import NamedTuple
 
@@ -53,7 +54,7 @@ def _let_outage_last(run: Run) -> None:
     """Wait for `--outage`, or until all services have exited. They are restarted only after the outage."""
     deadline_s = real_time.monotonic() + run.options.outage_s
     while real_time.monotonic() < deadline_s and not run.processes.have_all_exited:
-        run.sleep(min(_CLOSE_S, max(deadline_s - real_time.monotonic(), 0)))
+        run.sleep(POLL_S)
 
 
 def take_brokers_down(aim: Aim, run: Run) -> bool:

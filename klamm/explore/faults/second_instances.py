@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.control.tracking.timeline import Event
 from klamm.explore import instances
 from klamm.explore.command_run import CommandRun
-from klamm.explore.faults.at_requests import HEARTBEAT_S, STALL_MAX_S, STOPPING_S, member_count
+from klamm.explore.faults.at_requests import HEARTBEAT_S, STALL_MAX_S, STOPPING_S, await_hit, member_count
 from klamm.explore.history import abort_transactions, add_event, now_ms, requests_of, transactional_ids
 from klamm.explore.observer import STARTUP_FACTOR
 from klamm.system import real_time
@@ -22,7 +22,7 @@ _HAND_OVER_S: Final = 0.2
 
 
 class _SecondInstances:
-    """The constructor starts them."""
+    """A second instance of each service. The constructor starts them."""
 
     def __init__(self, run: CommandRun) -> None:
         self._run = run
@@ -34,6 +34,10 @@ class _SecondInstances:
     @property
     def have_ended(self) -> bool:
         return all(each.ended.is_set() for each in self._launches)
+
+    @property
+    def has_one_failed(self) -> bool:
+        return any(each.ended.is_set() and each.result != 0 for each in self._launches)
 
     @property
     def have_joined(self) -> bool:
@@ -117,18 +121,21 @@ def add_second_instance(run: Run) -> bool:
         second.await_start(lambda: second.have_joined, run.options.start_timeout_s)
     else:  # a producer may connect only for its first write, so its usual startup time must do
         second.await_start(has_connected, STARTUP_FACTOR * run.behaviour.startup_s + STOPPING_S)
-    _send_input_with_a_delayed_write(run)
-    run.settle()
-    has_run = not second.have_ended
+    has_started = not second.have_ended and not second.has_one_failed
+    has_met_input = has_started and _send_input_with_a_delayed_write(run)
+    run.until(lambda: run.feed.is_delivered and run.observer.quiet_s > STOPPING_S)
     second.stop()
-    return has_run
+    return has_met_input
 
 
-def _send_input_with_a_delayed_write(run: CommandRun) -> None:
-    """Hold the next write until another connection has written too, or for about two of the application's pauses."""
+def _send_input_with_a_delayed_write(run: CommandRun) -> bool:
+    """Hold the next write until another connection has written too, or for about two of the application's pauses.
+
+    Returns False if no write has come.
+    """
     if not run.behaviour.written:
         run.feed.write_for_the_fault()
-        return
+        return True
     sent_ms = now_ms()
 
     def writer_count() -> int:
@@ -136,7 +143,9 @@ def _send_input_with_a_delayed_write(run: CommandRun) -> None:
 
     rule = run.rules.add("hold", api="Produce", side="request")
     run.feed.write_for_the_fault()
-    if run.until(lambda: rule.is_hit or run.is_settled()) and rule.is_hit:
+    is_hit = await_hit(run, lambda: rule.is_hit)
+    if is_hit:
         run.until(lambda: writer_count() > 1, min(run.behaviour.quiet_s(run.options), STALL_MAX_S))
     rule.clear()
     run.observer.restart_timers()
+    return is_hit

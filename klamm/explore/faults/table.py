@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from klamm.client.producing import NewRecord
 from klamm.explore.behaviour import is_generated
 from klamm.explore.faults import at_requests, in_the_log, outages, second_instances
 from klamm.explore.faults.at_requests import EVERY, LATER, NO_PERMISSION, REBALANCING, REFUSAL, STALL_MAX_S, Aim
 from klamm.explore.faults.fault import LAST, Fault, Kind, Obstacle
-from klamm.explore.faults.odd_fields import FIELDS_MAX, copies_of
+from klamm.explore.faults.odd_fields import FIELDS_MAX, ODD_TEXT, copies_of, has_other_fields
 from klamm.explore.faults.outages import ERROR_STATUS, NO_LEADER, NO_REPLICAS
 from klamm.explore.gaps import Gap
 from klamm.explore.items import item_numbers
@@ -31,6 +32,8 @@ _REQUESTS_MAX: Final = 10
 """How many requests to a dependency for one record are cut by default, beside the last one."""
 _POLLED_REQUESTS_MAX: Final = 5
 """If an application polls a dependency, more requests than this for each record probably come from the polling."""
+_EARLIER_REQUESTS_MAX: Final = 5
+"""klamm 0.4 took this request for the last one of any record that has more. Its findings there must come again."""
 _PARTITIONS_MAX: Final = 2
 """An application may check only the first or the last record of a batch, and two partitions show that."""
 _NTH_MAX: Final = 50
@@ -71,6 +74,7 @@ class Abilities(NamedTuple):
     has_state: bool = False
     traffic: Mapping[str, Traffic] = {}
     works_without_group: bool = False
+    has_last_part: bool = False
     brokers: int | None = None
 
 
@@ -100,7 +104,10 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
     usual: list[Fault] = []
     for topic in outputs[:_TOPICS_MAX] + between[:_TOPICS_MAX]:
         usual += table.at_writes(topic)
-    usual += [*table.at_commits(), *table.in_the_group(), *table.at_the_brokers(outputs), *table.at_the_disk()]
+    usual += table.at_commits()
+    for topic in between[:_TOPICS_MAX]:
+        usual += table.at_commits_between(topic)
+    usual += [*table.in_the_group(), *table.at_the_brokers(outputs), *table.at_the_disk()]
     usual += table.with_items()
     for name in options.dependencies:
         usual += table.at_a_dependency(name)
@@ -121,7 +128,10 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
     replay_only += _possible(table.at_a_transaction_without_offsets())
     for topic in (*between, *options.ignored):
         replay_only += _possible(_new(table.at_a_write(topic, 1), usual + deeper))
-    return Plan(_possible(usual), _possible(deeper), replay_only, _gaps(usual, behaviour))
+    gaps = _gaps(usual, behaviour) + _gaps_of_odd_fields(behaviour, options)
+    if options.budget_s:  # without one, the gap of the whole topic covers these
+        gaps += [each.gap(*each.obstacle)._replace(is_new=True) for each in deeper if each.limit and each.obstacle]
+    return Plan(_possible(usual), _possible(deeper), replay_only, gaps)
 
 
 def _of_a_further_topic(topic: str, faults: Iterable[Fault]) -> list[Fault]:
@@ -167,11 +177,18 @@ def _gaps(faults: Iterable[Fault], behaviour: Behaviour) -> list[Gap]:
             f"{STALL_MAX_S:g} s of holding a write. So a commit that comes too early cannot show."
         )
         gaps.append(Gap("early-commits", reason, "Shorten its commit interval.", is_new=True))
-    for topic, value in behaviour.first_values.items():
-        if copies_of(value).has_further_fields:
-            reason = f"Only the first {FIELDS_MAX} fields of the first record in {topic} get odd values."
-            gaps.append(Gap(f"fields:{topic}", reason, "Put the fields that matter first.", is_new=True))
     return list(dict.fromkeys(gaps))
+
+
+def _gaps_of_odd_fields(behaviour: Behaviour, options: Options) -> list[Gap]:
+    gaps = []
+    for topic, first in behaviour.first_values.items():
+        copies = copies_of(first)
+        values = [each.value for each in options.seed.records.get(topic, ()) if isinstance(each, NewRecord)]
+        if copies.has_further_fields or (copies.invalid and any(has_other_fields(each, first) for each in values)):
+            reason = f"Only the first record of {topic} gets odd values, and only in its first {FIELDS_MAX} fields."
+            gaps.append(Gap(f"fields:{topic}", reason, "Put the record and the fields that matter first.", is_new=True))
+    return gaps
 
 
 class _Table:
@@ -259,7 +276,7 @@ class _Table:
             text = f"refused the first write to {topic}-{index} with {REFUSAL}, but stored those to other partitions"
             strike = partial(at_requests.refuse, REFUSAL, Aim({"api": "Produce", "topic": topic, "partition": index}))
             fault = Fault(Kind.REFUSED_PARTITION, topic, text, strike, base=base, obstacle=obstacle, partition=index)
-            yield fault if index in partitions[:_PARTITIONS_MAX] else _limited(fault, f"partitions:{topic}", reason)
+            yield fault if index in partitions[:_PARTITIONS_MAX] else _limited(fault, f"writes:{topic}", reason)
 
     def at_a_write(self, topic: str, nth: int) -> Iterator[Fault]:
         aim = _write_aim(topic, nth)
@@ -287,18 +304,34 @@ class _Table:
             return
         if self._has_own_commits:
             yield from self._at_a_commit("", 1)
-        for topic in behaviour.internal[:_TOPICS_MAX]:
-            yield from self.at_commits_between(topic)
+            yield from self._at_the_commits_of_other_groups()
         if behaviour.commits_promptly and not behaviour.is_batch:
             text = "killed the application as soon as it had committed all its input"
             fault = Fault(Kind.KILL_AFTER_COMMIT, "", text, at_requests.kill_at_the_end, obstacle=self._signal)
-            yield _at_moment(fault, LAST)
+            fault = _at_moment(fault, LAST)
+            if self._abilities.has_last_part:
+                earlier = fault._replace(strike=partial(at_requests.kill_at_the_end, holds_back=True))
+                fault = fault._replace(earlier_form=earlier)
+            yield fault
         if behaviour.is_transactional:
             text = "made the first transaction time out just before its commit"
             obstacle = self._caller
             if self._abilities.is_test and not behaviour.commits_in_transaction:
                 obstacle = Obstacle("A transaction without offsets may be the test's own.", _USE_THE_COMMAND)
             yield Fault(Kind.TRANSACTION_TIMEOUT, "", text, at_requests.time_out_transaction, obstacle=obstacle)
+
+    def _at_the_commits_of_other_groups(self) -> Iterator[Fault]:
+        """The faults at a commit aim at one input topic, but another group may have other code."""
+        behaviour = self._behaviour
+        aimed = self._commit_aim("", 1).keys.get("topic")
+        if aimed is None:  # they aim at the end of any transaction
+            return
+        reason = f"By default, only the commits in {aimed} get faults."
+        for topics in behaviour.groups.values():
+            inputs = [each for each in topics if each in behaviour.inputs]
+            if inputs and aimed not in topics:
+                for fault in self._at_a_commit(inputs[0], 1):
+                    yield _limited(fault, f"commits:{inputs[0]}", reason)
 
     def at_commits_between(self, topic: str) -> Iterator[Fault]:
         """Yield the faults at the commits in a topic between services, or in a retry topic."""
@@ -317,7 +350,8 @@ class _Table:
         if self._abilities.works_without_group:
             text = "ran a second instance while input arrived, and delayed a write so that both could take its work"
             obstacle = self._caller or self._later_part
-            yield Fault(Kind.SECOND_INSTANCE, "", text, second_instances.add_second_instance, obstacle=obstacle)
+            strike = second_instances.add_second_instance
+            yield Fault(Kind.SECOND_INSTANCE, "", text, strike, obstacle=obstacle, relatives=[Kind.SECOND_MEMBER])
 
     @property
     def _has_own_commits(self) -> bool:
@@ -429,20 +463,19 @@ class _Table:
         The faults without a moment strike at the request `aimed`, except with --input, where they strike at the one
         that has the item.
         """
-        numbers = list(range(1, min(traffic.per_record, _NTH_MAX) + 1))
-        if not self._options.input or aimed == 1:
-            numbers = [nth for nth in numbers if nth != aimed]
+        has_items = bool(self._options.input)
         limit = _POLLED_REQUESTS_MAX if traffic.is_polled else _REQUESTS_MAX
         reason = f"By default, only the first {limit} requests to {name} for a record fail."
-        for nth in numbers:
-            for fault in self._at_the_nth_request_to(name, nth):
-                is_cut = fault.kind == Kind.CUT_REQUEST
-                # klamm 0.4 aimed all faults at this request if a record had more, and its findings must come again.
-                was_aimed_at = nth == _POLLED_REQUESTS_MAX and nth < aimed
-                if fault.obstacle or not (is_cut or was_aimed_at or fault.kind == Kind.ERROR_STATUS):
-                    continue
-                fault = fault._replace(is_added=nth >= _POLLED_REQUESTS_MAX and nth != aimed)
-                yield fault if nth <= limit else _limited(fault, f"requests:{name}", reason)
+        earlier_last = _EARLIER_REQUESTS_MAX if has_items else _EARLIER_REQUESTS_MAX - 1
+        for nth in range(1, min(traffic.per_record, _NTH_MAX) + 1):
+            if nth == aimed and (not has_items or aimed == 1):
+                continue
+            faults = _possible(self._at_the_nth_request_to(name, nth))
+            if has_items or nth != _EARLIER_REQUESTS_MAX:
+                faults = _only(faults, Kind.CUT_REQUEST, Kind.ERROR_STATUS)
+            for fault in faults:
+                marked = fault._replace(is_added=nth > earlier_last)
+                yield marked if nth <= limit else _limited(marked, f"requests:{name}", reason)
         # An application that stores several records together has its COMMIT only after the last of them.
         can_count = self._abilities.holds_back and not traffic.is_polled and not self._options.input
         if can_count and traffic.per_part > traffic.per_record:
@@ -503,11 +536,7 @@ class _Table:
         text = f"wrote a record to {topic} whose value cannot be parsed"
         yield new(Kind.GARBAGE, text, partial(in_the_log.add_odd_record, in_the_log.GARBAGE), 1)
         if topic in self._behaviour.first_values:
-            copies = copies_of(self._behaviour.first_values[topic]).values
-            text = f"wrote copies of a record to {topic}, each with an invalid, huge or unknown value in one field"
-            fault = new(Kind.ODD_FIELD, text, partial(in_the_log.add_odd_copies, copies), len(copies), Kind.GARBAGE)
-            obstacle = Obstacle(f"The first record of {topic} is no JSON object.", "Test odd values with a seed.")
-            yield fault if copies else fault._replace(obstacle=obstacle)
+            yield self._odd_fields(topic)
         text = f"wrote a copy of a record to {topic}, in a transaction that it aborted"
         yield new(Kind.ABORTED_RECORD, text, partial(in_the_log.add_aborted, 1), 1)
         count = in_the_log.ABORT_COUNT
@@ -515,6 +544,21 @@ class _Table:
         yield new(Kind.REPEATED_ABORTS, text, partial(in_the_log.add_aborted, count), count, Kind.ABORTED_RECORD)
         text = f"aborted a transaction in {topic}, whose batch and marker each came alone in a fetch"
         yield new(Kind.LONE_ABORT, text, in_the_log.add_lone_abort, 1, Kind.ABORTED_RECORD)
+
+    def _odd_fields(self, topic: str) -> Fault:
+        def with_values(values: Sequence[bytes], text: str) -> Fault:
+            text = f"wrote copies of a record to {topic}, each with {text} in one field"
+            strike = partial(in_the_log.add_odd_copies, values)
+            return _in_the_log(topic, Kind.ODD_FIELD, text, strike, len(values), Kind.GARBAGE)
+
+        copies = copies_of(self._behaviour.first_values[topic])
+        invalid = with_values(copies.invalid, f'"{ODD_TEXT}"')
+        if not copies.invalid:
+            reason = f"The first record of {topic} is no JSON object."
+            return invalid._replace(obstacle=Obstacle(reason, "Put records with odd values into the seed."))
+        # A loss cannot be proved once the application has accepted a valid copy, so the invalid ones run alone too.
+        both = with_values([*copies.invalid, *copies.unstorable], "an invalid, huge or unknown value")
+        return both._replace(earlier_form=invalid)
 
     def _odd_logs(self, topic: str) -> Iterator[Fault]:
         new = partial(_in_the_log, topic)
@@ -577,7 +621,8 @@ def _at_request(
 
 
 def _at_moment(fault: Fault, moment: str) -> Fault:
-    return fault._replace(moment=moment, base=fault.name)
+    relatives = [*fault.relatives, *(f"{name}@{moment}" for name in fault.relatives)]
+    return fault._replace(moment=moment, base=fault.name, relatives=relatives)
 
 
 def _ordinal(nth: int) -> str:

@@ -149,6 +149,18 @@ class Application:
         self.raise_crash()
         if doubt and launch.error is None and self._has_stop_warnings:
             warn(f"klamm cannot tell whether {self._name} has shut down cleanly: {doubt}")
+        elif was_running and launch.left_group and launch.error is None and self._has_stop_warnings:
+            self._warn_of_departure(launch.left_group)
+
+    def _warn_of_departure(self, group: str) -> None:
+        """Warn that a task or thread may have died unseen. A command would have printed its stack trace."""
+        __tracebackhide__ = True
+        if not self._is_command:
+            text = (
+                f"{self._name} has kept running after some consumer had left group {group}. If that consumer was its "
+                "own, an error may have ended its task or thread. Otherwise pass stop_warnings=False"
+            )
+            warn(text, may_raise=False)  # the consumer may be the test's
 
     def kill(self) -> None:
         """Kill a command and its child processes with SIGKILL. Does nothing if it is not running."""

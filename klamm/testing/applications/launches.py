@@ -65,14 +65,10 @@ class Launch(ABC):
             deadline_s = real_time.monotonic() + timeout_s
             while self._exception_in_flight() is error and real_time.monotonic() < deadline_s:
                 real_time.sleep(_POLL_S)
-        is_still_in_flight = error is not None and self._exception_in_flight() is error
-        if error is not None and is_still_in_flight and (self.left_group or shutdowns.is_uncaught(error)):
+        if error is None or self._exception_in_flight() is not error:
+            return
+        if self.left_group or shutdowns.is_uncaught(error):
             self._doubt_exception(error)
-        elif self.left_group and not self.ended.is_set():  # for example, a task has died, and nothing awaits it
-            self.doubts.append(
-                f"it has kept running after some consumer had left group {self.left_group}, and no other had joined. "
-                "If that consumer was the application's, an error may have ended its task or thread"
-            )
 
     def _exception_in_flight(self) -> Exception | None:
         return None

@@ -33,7 +33,7 @@ def write_invoice(message: Message) -> None:
     with writing:
         producer.produce("invoices", json.dumps(invoice), on_delivery=lambda error, _: errors.append(error))
         producer.flush()
-    if errors != [None]:
+    if not errors or errors[0] is not None:
         print(f"cannot write an invoice: {errors}", flush=True)
         os._exit(1)
 
