@@ -192,10 +192,18 @@ class Container:
 
     async def start_node(self, node: Node) -> None:
         self.nodes.append(node)
-        await node.start(self.ports, partial(self.output.write, STDOUT))
+        await node.start(self.ports, partial(self.output.write, STDOUT), self.end_with_node)
         for line in tool_lines(node, self.ports.published):
             self.log(line)
             self.host.tell(self, line)
+
+    def end_with_node(self, failure: str) -> None:
+        """Exit, because a node has stopped by itself. `failure` is "" after a clean stop."""
+        exit_code = 0
+        if failure:
+            exit_code = 1
+            self.warn(f"the node has failed: {failure}")
+        self.exit(exit_code, restarts=self._wants_restart(exit_code))
 
     async def stop_node(self, node: Node, *, is_clean: bool) -> None:
         await node.stop(is_clean=is_clean)
@@ -267,6 +275,7 @@ class Container:
                 self.ports.close()
                 fixed = ", ".join(str(each) for numbers in ports.values() for each in numbers if each)
                 raise ApiError(500, f"port is already allocated: {error.strerror} (publishing {fixed})") from None
+            self.files.create_sources()
             self.status = RUNNING
             self.exit_code = 0
             self.error = ""

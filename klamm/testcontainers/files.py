@@ -44,6 +44,7 @@ class Files:
         """What a node's variables need in addition, so that it looks for the container's files in `root`."""
         self._mounts: dict[str, bool] = {}
         """Whether each mount is read-only, by its path."""
+        self._created_sources: list[Path] = []
         self.copies: dict[str, str] = {}
         """The source of each file that the image's start script has copied, by the path of the copy."""
         self.configured: bytes | None = None
@@ -68,13 +69,19 @@ class Files:
         if covers_mount or self.is_in_mount(target):
             raise Refused(f"the mount at {target} overlaps another mount, which klamm does not support")
         if creates_source and source.name != "docker.sock":
-            with contextlib.suppress(OSError):  # it exists, or needs root. Then only a program that uses it fails
-                source.mkdir(parents=True)
+            self._created_sources.append(source)
+            self.create_sources()
         if link.is_dir():
             shutil.rmtree(link)
         link.parent.mkdir(parents=True, exist_ok=True)
         link.symlink_to(source)
         self._mounts[target] = is_read_only
+
+    def create_sources(self) -> None:
+        """Create the mounts' missing sources as folders. Docker does that at each startup."""
+        for source in self._created_sources:
+            with contextlib.suppress(OSError):  # it exists, or needs root. Then only a program that uses it fails
+                source.mkdir(parents=True)
 
     def with_real_paths(self, text: str, escape: Callable[[str], str] = str) -> str:
         """Replace the container's paths in lines of `name=value`, or in Java's `-Dname=value` options."""

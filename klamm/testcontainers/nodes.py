@@ -70,6 +70,21 @@ class _Collector:
 _COLLECTOR: Final = _Collector()
 
 
+class _NodeThread(ClusterThread):
+    def watch(self, on_end: Callable[[str], None]) -> None:
+        """Call `on_end` on this thread if the node stops by itself. It gets the reason for a failure, or ""."""
+        assert self._loop is not None
+        asyncio.run_coroutine_threadsafe(self._watch(on_end), self._loop)
+
+    async def _watch(self, on_end: Callable[[str], None]) -> None:
+        (node,) = self._runner.nodes
+        while True:
+            reason = await asyncio.shield(node.ended)
+            if not await self._runner.is_back(node, self._stopping):  # a control may stop it, and start it again
+                break
+        on_end(reason)
+
+
 class Node:
     """A single node. It may form a cluster with the nodes of other containers."""
 
@@ -81,12 +96,16 @@ class Node:
         self.is_ready = self.has_served = False
         self.report = ""
         """The text of the node's latest report, if that had findings."""
-        self._starting: asyncio.Future[ClusterThread] | None = None
+        self._starting: asyncio.Future[_NodeThread] | None = None
         self._has_thread = threading.Event()
         self._resumed: threading.Event | None = None
+        self._is_stopping = False
 
-    async def start(self, ports: PortMap, write: Callable[[bytes], None]) -> None:
-        """Start the node, and wait until it serves. `write` gets its log. Raises Refused."""
+    async def start(self, ports: PortMap, write: Callable[[bytes], None], on_end: Callable[[str], None]) -> None:
+        """Start the node, and wait until it serves. Raises Refused.
+
+        `write` gets its log. If the node later stops by itself, `on_end` gets the reason for the failure, or "".
+        """
         loop = asyncio.get_running_loop()
 
         def write_from_thread(data: bytes) -> None:
@@ -107,11 +126,21 @@ class Node:
             self.cluster = cluster
             self._has_thread.set()
 
-        def start() -> ClusterThread:  # the test has its own time limit
-            return ClusterThread(self.spec, as_processes=False, on_begin=on_begin, timeout_s=NO_LIMIT_S, plan=plan)
+        def start() -> _NodeThread:  # the test has its own time limit
+            return _NodeThread(self.spec, as_processes=False, on_begin=on_begin, timeout_s=NO_LIMIT_S, plan=plan)
+
+        def end(reason: str) -> None:
+            if not self._is_stopping:
+                self.is_ready = False
+                self.has_served = True  # that is unknown now, so do not claim the opposite
+                on_end(reason)
+
+        def end_from_thread(reason: str) -> None:
+            loop.call_soon_threadsafe(end, reason)
 
         self._starting = asyncio.ensure_future(asyncio.to_thread(start))
         await self.await_ready()
+        self._starting.result().watch(end_from_thread)
 
     async def await_ready(self) -> None:
         """Wait until a node that is starting serves. Raises Refused."""
@@ -140,6 +169,7 @@ class Node:
         """Stop the node, or cancel its startup."""
         if self._starting is None:
             return
+        self._is_stopping = True
         await asyncio.to_thread(self._has_thread.wait)
         if self.is_ready and self._resumed is None:
             await self._take_report()

@@ -1,6 +1,7 @@
 """Health checks, restart policies, networks, events and terminals behave as Docker's do."""
 
 import asyncio
+import shutil
 import socket
 import subprocess
 import time
@@ -60,6 +61,19 @@ def test_a_restart_policy_and_its_events(endpoint):
     container.remove()
     events = endpoint.docker.events(1, int(time.time()) + 1, {"container": container.id}, decode=True)
     assert [each["Action"] for each in events] == ["create", *["start", "die"] * 3, "destroy"]
+
+
+def test_a_container_ends_with_its_node_and_its_restart_policy_applies(endpoint, tmp_path):
+    policy = {"Name": "on-failure", "MaximumRetryCount": 1}
+    container = endpoint.run(volumes=[f"{tmp_path}/data:/var/lib/kafka/data"], restart_policy=policy)
+    for count in (1, 2):
+        wait_for_log(container, count=count)
+        (tmp_path / "data").rename(tmp_path / "gone")  # the node's next write fails
+        shutil.rmtree(tmp_path / "gone")
+        container.exec_run("kafka-topics --bootstrap-server localhost:9092 --create --topic orders", detach=True)
+    wait_until(lambda: (container.reload(), container.status)[1] == "exited", "the last exit", timeout_s=60)
+    assert (container.attrs["State"]["ExitCode"], container.attrs["RestartCount"]) == (1, 1)
+    assert container.logs().count(b"klamm: the node has failed: ") == 2
 
 
 def test_a_stop_ends_the_restarts(endpoint):

@@ -80,10 +80,13 @@ def test_a_broker_has_klamms_tools_and_its_report_appears_when_it_ends():
         (url,) = re.findall(r"control port: (\S+)", lasting.printed())
         assert url == f"http://localhost:{port_of(container, 61081)}"
         fault = ["fault", "error", "api=Produce", "error=INVALID_RECORD", "times=1"]
-        subprocess.run([sys.executable, "-m", "klamm", "control", "--url", url, *fault], check=True)
+        control = [sys.executable, "-m", "klamm", "control", "--url", url]
+        subprocess.run([*control, *fault], check=True)
         assert [deliver(settings_for(container)) for _ in range(2)] == ["INVALID_RECORD", 0]
         assert f"console: http://localhost:{port_of(container, 61080)}" in lasting.printed()
         assert container.exec_run("curl -fs localhost:61080/").exit_code == 0
+        for action in ("kill", "start"):  # the container outlasts a node that a control has stopped
+            subprocess.run([*control, "node", "id=1", f"do={action}"], check=True)
         container.exec_run("kafka-topics --bootstrap-server localhost:9093 --create --topic t --replication-factor 3")
         container.stop()
         assert "INVALID_REPLICATION_FACTOR" in lasting.printed().partition("(shop)")[2]
