@@ -20,10 +20,10 @@ from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.testcontainers.container import Container
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.nodes import Node
-from klamm.testcontainers.schema_stores import directory_id
 from klamm.testcontainers.shell.arguments import only
 from klamm.testcontainers.shell.interpreter import Shell, Streams
 from klamm.testcontainers.shell.utilities import forever
+from klamm.testcontainers.stores import directory_id
 
 _REGISTRY: Final = "SCHEMA_REGISTRY_"
 _LEVELS: Final = ("SCHEMA_COMPATIBILITY_LEVEL", "AVRO_COMPATIBILITY_LEVEL")

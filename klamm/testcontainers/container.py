@@ -23,7 +23,7 @@ from klamm.testcontainers.nodes import Node
 from klamm.testcontainers.options import Options
 from klamm.testcontainers.output import STDERR, STDOUT, Output, now_s
 from klamm.testcontainers.ports import Ports
-from klamm.testcontainers.schema_stores import SchemaStores
+from klamm.testcontainers.stores import Stores
 from klamm.testcontainers.volumes import Volume
 from klamm.tuples import NamedTuple
 
@@ -45,7 +45,7 @@ class Host(Protocol):
 
     options: Options
     events: Events
-    schema_stores: SchemaStores
+    schema_stores: Stores
 
     def host_ports(self) -> list[int]:
         """Return the ports on this machine that lead to a service in any of klamm's containers."""

@@ -23,7 +23,7 @@ from klamm.testcontainers.messages import COMPOSE_SERVICE, Messages
 from klamm.testcontainers.networks import DEFAULT_NETWORKS, Networks
 from klamm.testcontainers.options import Options
 from klamm.testcontainers.real_engine import RealEngine
-from klamm.testcontainers.schema_stores import SchemaStores
+from klamm.testcontainers.stores import Stores
 from klamm.testcontainers.volumes import ANONYMOUS, Volume, Volumes
 
 _ADDRESSES: Final = [f"192.0.2.{number}" for number in range(2, 255)]
@@ -41,7 +41,7 @@ class Inventory:
         self.containers: dict[str, Container] = {}
         self.networks = Networks(engine)
         self.volumes = Volumes(volumes, scratch)
-        self.schema_stores = SchemaStores(volumes.parent)
+        self.schema_stores = Stores(volumes.parent)
         self.events = Events(engine)
         self.messages = Messages(has_command=options.has_command)
         self._cleaners: set[Cleaner] = set()

@@ -26,7 +26,7 @@ def directory_id(log_dir: Path) -> str:
     return ""
 
 
-class SchemaStores:
+class Stores:
     def __init__(self, home: Path) -> None:
         """`home` also has the endpoint's containers and volumes."""
         self._home = home.resolve()
