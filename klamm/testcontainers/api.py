@@ -118,13 +118,13 @@ class Api:
     async def _create_container(self, request: Request) -> Response:
         spec = container_spec(Fields.parse(request.body))
         spec = spec._replace(image=self._image_name(spec.image))
-        image = self._inventory.image(spec.image)
-        if image is IMAGES["zookeeper"] or "zookeeper" in spec.image:
+        kind = self._inventory.kind_of(spec.image)
+        if kind == "zookeeper" or "zookeeper" in spec.image:
             self._inventory.messages.has_zookeeper = True
-        if image is None:
+        if kind is None:
             return await self._real_containers.create(self._engine_for(spec.image), request, spec)
         self._image_names[descriptions.image_id(spec.image)] = spec.image
-        container = await self._inventory.create(request.parameters().get("name", "").lstrip("/"), spec, image)
+        container = await self._inventory.create(request.parameters().get("name", "").lstrip("/"), spec, kind)
         return json_response({"Id": container.id, "Warnings": []}, 201)
 
     async def _list_containers(self, request: Request) -> Response:
@@ -152,15 +152,15 @@ class Api:
         inventory = self._inventory
         if path == "create":
             name = request.parameters().get("fromImage", "")
-            if inventory.image(name) is None:
+            if inventory.kind_of(name) is None:
                 self._engine_for(name or "importing an image")
                 return None
             return json_response({"status": f"Status: Image is up to date for {name}"})
         if request.method == "GET" and path.endswith("/json"):
             name = self._image_name(path.removesuffix("/json"))
-            if (image := inventory.image(name)) is not None:
+            if (kind := inventory.kind_of(name)) is not None:
                 self._image_names[descriptions.image_id(name)] = name
-                return json_response(descriptions.image_details(name, image))
+                return json_response(descriptions.image_details(name, IMAGES[kind]))
             if inventory.engine is None:
                 raise ApiError(404, f"No such image: {name}")
         return json_response([]) if path == "json" and inventory.engine is None else None

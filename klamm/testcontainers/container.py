@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Callable, Coroutine, Iterable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from klamm.launch.spec import ClusterSpec
 from klamm.runtime.tasks import spawn
@@ -26,6 +26,9 @@ from klamm.testcontainers.ports import Ports
 from klamm.testcontainers.stores import Stores
 from klamm.testcontainers.volumes import Volume
 from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.testcontainers.zookeeper_clusters import ZooKeeperClusters
 
 CREATED: Final = "created"
 RUNNING: Final = "running"
@@ -46,6 +49,7 @@ class Host(Protocol):
     options: Options
     events: Events
     schema_stores: Stores
+    zookeeper_clusters: ZooKeeperClusters
 
     def host_ports(self) -> list[int]:
         """Return the ports on this machine that lead to a service in any of klamm's containers."""
@@ -72,9 +76,13 @@ class Connection(NamedTuple):
 
 
 class Container:
-    def __init__(self, host: Host, identity: tuple[str, str, str], spec: ContainerSpec, folder: Path) -> None:
+    def __init__(
+        self, host: Host, identity: tuple[str, str, str], kind: str, spec: ContainerSpec, folder: Path
+    ) -> None:
         """`identity` has the container's id, name and IP address. `folder` is deleted with the container."""
         self.host = host
+        self.kind = kind
+        """The key of the container's image in `IMAGES`."""
         self.spec = spec
         self.folder = folder
         self.id, self.name, self.ip = identity
@@ -82,6 +90,8 @@ class Container:
         self.environ = spec.environ
         self.networks: dict[str, Connection] = {}
         """The container's networks, by their names."""
+        self.other_hosts: dict[str, Ports] = {}
+        """The ports of what the container can reach besides containers, by host name."""
         self.volumes: dict[str, Volume] = {}
         self.files = Files(folder / "root")
         self.output = Output()
@@ -123,7 +133,8 @@ class Container:
         self._settled = asyncio.Event()
         self._file_added = asyncio.Event()
         self._is_polling = False
-        self._is_ready = False
+        self.is_ready = False
+        """Whether all of the container's services listen, and it has not begun to stop."""
 
     @property
     def is_up(self) -> bool:
@@ -151,7 +162,7 @@ class Container:
 
     def _reachable(self) -> dict[str, Ports]:
         peers = {name.lower(): peer.ports for peer, names in self.host.peers(self) for name in names}
-        return peers | dict.fromkeys((*LOCAL_NAMES, self.hostname.lower()), self.ports)
+        return peers | self.other_hosts | dict.fromkeys((*LOCAL_NAMES, self.hostname.lower()), self.ports)
 
     def find(self, host_name: str) -> Container | None:
         """Return the running container that a host name leads to."""
@@ -170,7 +181,7 @@ class Container:
 
     def background(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
         """Run `work` until the container stops. If it raises Refused, the container exits."""
-        self._tasks.add(task := spawn(self._guarded(work), f"run the container {self.name}", self._fail))
+        self._tasks.add(task := spawn(self._guarded(work), f"run the container {self.name}", self.fail))
         task.add_done_callback(self._tasks.discard)
         task.add_done_callback(lambda _: work.close())  # a task that is cancelled before it begins never awaits `work`
         return task
@@ -179,9 +190,10 @@ class Container:
         try:
             return await work
         except Refused as error:
-            self._fail(error)
+            self.fail(error)
 
-    def _fail(self, error: Exception) -> None:
+    def fail(self, error: Exception) -> None:
+        """Exit without a restart, because klamm cannot run the container."""
         self.error = str(error)
         self.warn(self.error)
         self.exit(1)
@@ -220,7 +232,7 @@ class Container:
     def set_ready(self) -> None:
         """Declare that all of the container's services listen."""
         self._is_polling = False
-        self._is_ready = True
+        self.is_ready = True
         self.open_ports |= self.ports.used
         self.ports.reject_on_unused()
         self._settled.set()
@@ -228,7 +240,7 @@ class Container:
     async def sleep(self, seconds: float) -> None:
         """Pause a start script. A short pause ends when a file is added, because the script is polling for one."""
         self._settled.set()
-        self._is_polling = seconds <= 1 and not self._is_ready
+        self._is_polling = seconds <= 1 and not self.is_ready
         if not self._is_polling:
             await asyncio.sleep(seconds)
             return
@@ -293,6 +305,7 @@ class Container:
         async with self._changing:
             if not self.is_up and self.status != RESTARTING:
                 return
+            self.is_ready = False
             tasks = list(self._tasks)
             for task in tasks:
                 task.cancel()
@@ -310,7 +323,6 @@ class Container:
         self.open_ports = set()
         self.zookeeper = ""
         self._is_polling = False
-        self._is_ready = False
         self.stdin = asyncio.StreamReader()
         self.is_stdin_attached = False
         if self.health is not None:

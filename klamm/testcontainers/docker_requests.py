@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, TypeVar
 
+from klamm.server.config.sources.environment import settings_from
+from klamm.server.config.values import ConfigError
 from klamm.testcontainers.errors import ApiError
 from klamm.testcontainers.json_api import json_object
 from klamm.tuples import NamedTuple
@@ -107,6 +110,21 @@ class ContainerSpec(NamedTuple):
     removes_itself: bool
     given: Fields
     """The whole request, which `docker inspect` repeats."""
+
+    @property
+    def settings(self) -> dict[str, str]:
+        """Kafka's settings in the variables. A start script or a file may add others."""
+        with contextlib.suppress(ConfigError):  # a broker reports it when it starts
+            return {each.name: each.value for each in settings_from(self.environ)}
+        return {}
+
+    @property
+    def is_server(self) -> bool:
+        """Whether the container seems to run its image's server.
+
+        A setup service may have the broker's image and variables too, but it has its own command and no ports.
+        """
+        return bool(self.bindings) or not (self.command or self.entry_point)
 
 
 def container_spec(body: Fields) -> ContainerSpec:

@@ -25,6 +25,7 @@ from klamm.testcontainers.options import Options
 from klamm.testcontainers.real_engine import RealEngine
 from klamm.testcontainers.stores import Stores
 from klamm.testcontainers.volumes import ANONYMOUS, Volume, Volumes
+from klamm.testcontainers.zookeeper_clusters import ZooKeeperClusters
 
 _ADDRESSES: Final = [f"192.0.2.{number}" for number in range(2, 255)]
 """The containers' addresses. They are reserved for documentation, so that they lead nowhere else."""
@@ -41,7 +42,9 @@ class Inventory:
         self.containers: dict[str, Container] = {}
         self.networks = Networks(engine)
         self.volumes = Volumes(volumes, scratch)
-        self.schema_stores = Stores(volumes.parent)
+        self.schema_stores = Stores(volumes.parent, "schemas")
+        self._metadata_stores = Stores(volumes.parent, "controllers")
+        self.zookeeper_clusters = ZooKeeperClusters(self.containers, self._metadata_stores)
         self.events = Events(engine)
         self.messages = Messages(has_command=options.has_command)
         self._cleaners: set[Cleaner] = set()
@@ -108,15 +111,12 @@ class Inventory:
 
     # -- for the API --
 
-    def image(self, name: str) -> Image | None:
-        """Return the image that klamm imitates under this name, or None."""
-        kind = kind_of(name, self.options.images, has_real_engine=self.engine is not None)
-        return None if kind is None else IMAGES[kind]
+    def kind_of(self, image: str) -> str | None:
+        """Return the key in `IMAGES` of the image that klamm imitates under this name, or None."""
+        return kind_of(image, self.options.images, has_real_engine=self.engine is not None)
 
     def image_of(self, container: Container) -> Image:
-        image = self.image(container.spec.image)
-        assert image is not None
-        return image
+        return IMAGES[container.kind]
 
     async def find(self, key: str) -> Container | None:
         """Return klamm's container with this name, id or abbreviated id, or None if it is for the real engine."""
@@ -141,8 +141,8 @@ class Inventory:
         if any(each.name == name for each in self.containers.values()):
             raise ApiError(409, f'Conflict. The container name "/{name}" is already in use.')
 
-    async def create(self, name: str, spec: ContainerSpec, image: Image) -> Container:
-        creation.check(spec, image, self.options)
+    async def create(self, name: str, spec: ContainerSpec, kind: str) -> Container:
+        creation.check(spec, IMAGES[kind], self.options)
         networks = {key: await self.networks.require(key) for key in spec.aliases}
         if self._is_closing:
             raise ApiError(503, "the endpoint is stopping")
@@ -151,7 +151,8 @@ class Inventory:
         name = name or f"klamm-{container_id[:_SHORT_ID]}"
         if COMPOSE_SERVICE in spec.labels:
             spec = creation.with_image_volumes(spec, ANONYMOUS + container_id)
-        container = Container(self, (container_id, name, self._free_address()), spec, self._scratch / container_id)
+        identity = container_id, name, self._free_address()
+        container = Container(self, identity, kind, spec, self._scratch / container_id)
         try:
             creation.mount(container, self._volume)
         except ApiError:
@@ -193,12 +194,16 @@ class Inventory:
         for volume in container.volumes.values():
             if volume.name.startswith(ANONYMOUS) and not self.users_of(volume):
                 self.volumes.remove(volume)
-        self.schema_stores.remove_orphans()
+        self._remove_orphans()
         container.announce("destroy")
 
     def remove_volume(self, volume: Volume) -> None:
         self.volumes.remove(volume)
+        self._remove_orphans()
+
+    def _remove_orphans(self) -> None:
         self.schema_stores.remove_orphans()
+        self._metadata_stores.remove_orphans()
 
     # -- cleaning up --
 

@@ -16,7 +16,7 @@ from klamm.launch.runner import START_ERRORS, error_text
 from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.broker_config import BrokerConfig, parse_overrides
 from klamm.server.config.listeners import ADVERTISED, PLAINTEXT
-from klamm.testcontainers.container import KILLED, LOCAL_NAMES, Container
+from klamm.testcontainers.container import KILLED, Container
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.kafka_settings import GENERATED_FILE, plan_node
 from klamm.testcontainers.nodes import Node
@@ -40,20 +40,6 @@ _BALANCING_LINE: Final = "Checking need to trigger auto leader balancing"
 """The line of Kafka's log that Rust's module waits for after it has changed the advertised listeners."""
 
 
-def _claim_zookeeper(container: Container, address: str) -> None:
-    """Refuse a second broker of the same ZooKeeper, because the two would silently be separate clusters."""
-    if not address or address.partition(":")[0] in LOCAL_NAMES:
-        return
-    for peer, _ in container.host.peers(container):
-        if peer is not container and peer.zookeeper == address:
-            raise Refused(
-                f"several brokers cannot form a cluster through ZooKeeper ({address}). "
-                "Set KAFKA_PROCESS_ROLES and KAFKA_CONTROLLER_QUORUM_VOTERS instead"
-            )
-    container.zookeeper = address
-    container.lacked_zookeeper = container.find(address.partition(":")[0]) is None
-
-
 def config_of(node: Node) -> BrokerConfig:
     (status,) = node.cluster.nodes().values()
     return status.plan.config()
@@ -61,7 +47,7 @@ def config_of(node: Node) -> BrokerConfig:
 
 async def _serve(shell: Shell, file: str | None, overrides: Mapping[str, str], streams: Streams) -> int:
     container = shell.container
-    if container.nodes:
+    if container.nodes or container.zookeeper:
         raise Refused("a container can start only one broker")
     try:
         plan = plan_node(shell, file, overrides)
@@ -69,9 +55,9 @@ async def _serve(shell: Shell, file: str | None, overrides: Mapping[str, str], s
         raise Refused(f"the broker did not start: {error_text(error)}") from None
     for warning in plan.warnings:
         container.warn(warning)
-    if "process.roles" not in plan.settings:
-        _claim_zookeeper(container, plan.settings.get("zookeeper.connect", ""))
-    node = container.broker(plan.spec, plan.environ)
+    node = await container.host.zookeeper_clusters.place(
+        container, container.broker(plan.spec, plan.environ), plan.settings
+    )
     await container.start_node(node)
     config = config_of(node)
     for warning in config.warnings:

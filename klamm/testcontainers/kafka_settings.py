@@ -7,6 +7,7 @@ import re
 import shutil
 from collections.abc import Mapping
 from enum import Enum, auto
+from pathlib import Path
 from typing import Final
 
 from klamm.launch import image
@@ -198,16 +199,16 @@ def _was_formatted_by_variables(container: Container, given: Mapping[str, str], 
     """Return whether the data has the variables' node id and not the file's. In klamm 0.3, variables always won."""
     files = container.files
     in_variables = image.read_settings(None, given)
-    node_id = _node_id(in_variables)
-    if not node_id or node_id == (_node_id(in_file) or "1"):
+    node_id = node_id_in(in_variables)
+    if not node_id or node_id == (node_id_in(in_file) or "1"):
         return False
     default = _data_directory(files, container.spec.image)
     directories = image.add_defaults({}, {**in_file, **in_variables}, files.is_mount, default)
     meta = f"{directories[0]}/{meta_properties.FILE}"
-    return files.real(meta).exists() and _node_id(image.read_settings(meta, files.variables)) == node_id
+    return files.real(meta).exists() and node_id_in(image.read_settings(meta, files.variables)) == node_id
 
 
-def _node_id(settings: Mapping[str, str]) -> str:
+def node_id_in(settings: Mapping[str, str]) -> str:
     return settings.get("node.id", settings.get("broker.id", "")).strip()
 
 
@@ -228,6 +229,10 @@ def _without(environ: Mapping[str, str], unused: list[Variable]) -> dict[str, st
     return kept
 
 
+def without_setting(environ: Mapping[str, str], name: str) -> dict[str, str]:
+    return _without(environ, [each for each in environment.settings_from(environ) if each.name == name])
+
+
 def _keeps_local_defaults(named_file: str | None, in_file: Mapping[str, str], overrides: Mapping[str, str]) -> bool:
     """Return whether the defaults of confluent-local apply. They would not fit a file that has its own listeners."""
     given = set(in_file)
@@ -246,6 +251,13 @@ def _data_directory(files: Files, image_name: str) -> str:
     if "wurstmeister/" in image_name:  # in other images, a folder at /kafka is not meant for data
         return "/kafka/kafka-logs"
     return image.DATA_DIR
+
+
+def likely_log_dir(container: Container) -> Path:
+    """Return the first log directory of a container that need not have started, as far as its variables show."""
+    files = container.files
+    default = _data_directory(files, container.spec.image)
+    return files.real(image.add_defaults({}, container.spec.settings, files.is_mount, default)[0])
 
 
 def _release_defaults(image_name: str, settings: Mapping[str, str]) -> dict[str, str]:

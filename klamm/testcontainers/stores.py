@@ -1,7 +1,7 @@
-"""The folders in which registry containers keep their schemas.
+"""The folders for what a real cluster keeps besides its records: a registry's schemas, and ZooKeeper's metadata.
 
-A real registry stores them in its cluster. So a store belongs to the log directories of that cluster's brokers, and
-lasts as long as one of them. Its folder `owners` has a link to each directory, named after the directory's id.
+A store belongs to the log directories of that cluster's brokers, and lasts as long as one of them. Its folder
+`owners` has a link to each directory, named after the directory's id.
 """
 
 from __future__ import annotations
@@ -10,11 +10,12 @@ import contextlib
 import os
 import shutil
 from collections import Counter
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from klamm.log.dirs import meta_properties
 from klamm.log.disk.disk import RealDisk
+from klamm.runtime.entropy import SystemEntropy
 
 
 def directory_id(log_dir: Path) -> str:
@@ -27,17 +28,21 @@ def directory_id(log_dir: Path) -> str:
 
 
 class Stores:
-    def __init__(self, home: Path) -> None:
-        """`home` also has the endpoint's containers and volumes."""
+    def __init__(self, home: Path, name: str) -> None:
+        """The stores are in the folder `name`. `home` also has the endpoint's containers and volumes."""
         self._home = home.resolve()
-        self._folder = self._home / "schemas"
+        self._folder = self._home / name
         self._users = Counter[Path]()
 
-    @contextlib.contextmanager
-    def using(self, log_dirs: Mapping[str, Path]) -> Iterator[Path]:
-        """Yield the store of some log directories, which are given by their ids."""
-        store = self._store_of(log_dirs)
+    def using(self, log_dirs: Mapping[str, Path]) -> contextlib.AbstractContextManager[Path]:
+        """Hold the store of some log directories, which are given by their ids."""
+        store = next(filter(None, map(self.find, log_dirs)), None) or self.new()
         self.add_owners(store, log_dirs)
+        return self.holding(store)
+
+    @contextlib.contextmanager
+    def holding(self, store: Path) -> Iterator[Path]:
+        """Keep a store from being removed."""
         self._users[store] += 1
         try:
             yield store
@@ -46,14 +51,16 @@ class Stores:
             if self._users[store] == 0:
                 del self._users[store]
 
-    def _store_of(self, directory_ids: Collection[str]) -> Path:
-        """Return the store that one of the log directories owns already, or else the path for a new store."""
-        for directory_id in directory_ids:
-            links = sorted(self._folder.glob(f"*/owners/{directory_id}"))
-            if links:
-                owners = links[0].parent
-                return owners.parent
-        return self._folder / min(directory_ids)
+    def find(self, directory_id: str) -> Path | None:
+        """Return the store that a log directory owns."""
+        for store in sorted(self._folder.glob("*")):
+            if (store / "owners" / directory_id).is_symlink():
+                return store
+        return None
+
+    def new(self) -> Path:
+        """Return the path for a new store."""
+        return self._folder / SystemEntropy().uuid().hex()
 
     def add_owners(self, store: Path, log_dirs: Mapping[str, Path]) -> None:
         (store / "owners").mkdir(parents=True, exist_ok=True)

@@ -262,8 +262,6 @@ def test_zookeeper_and_a_registry_beside_kafka(endpoint):
     )
     wait_until(lambda: (zookeeper.reload(), zookeeper.health)[1] == "healthy", "a healthy ZooKeeper")
     kafka(endpoint, variables={"KAFKA_ZOOKEEPER_CONNECT": "zk:2182"}, name="kafka", **beside)
-    second = why_it_fails(lambda: endpoint.run(environment={"KAFKA_ZOOKEEPER_CONNECT": "zk:2182"}, **beside))
-    assert "cannot form a cluster through ZooKeeper" in second
     variables = {
         "SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS": "PLAINTEXT://kafka:9093",
         "SCHEMA_REGISTRY_LISTENERS": "http://0.0.0.0:8085",

@@ -1,0 +1,222 @@
+"""Turns the brokers of one ZooKeeper into a KRaft cluster.
+
+A broker without others is a single node, like any other Kafka container. If others run or are about to start, they all
+get one controller (`zookeeper_controller.py`). A broker that was running alone restarts its node to join them, and
+keeps its topics (`zookeeper_data.py`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from klamm.launch.plan import plan_cluster
+from klamm.launch.runner import START_ERRORS, error_text
+from klamm.launch.spec import ClusterSpec
+from klamm.server.config.broker_config import BrokerConfig
+from klamm.server.config.sources import profiles
+from klamm.server.config.values import split_list
+from klamm.testcontainers.container import CREATED, LOCAL_NAMES, PAUSED, Container
+from klamm.testcontainers.errors import Refused
+from klamm.testcontainers.kafka_settings import likely_log_dir, node_id_in, without_setting
+from klamm.testcontainers.nodes import Node
+from klamm.testcontainers.stores import Stores
+from klamm.testcontainers.zookeeper_controller import Controller
+from klamm.testcontainers.zookeeper_data import BrokerData, admit, choose_store, controller_directory, read_data
+
+_CONNECT: Final = "zookeeper.connect"
+_FIRST_GENERATED_ID: Final = 1001
+"""As in Kafka, for a broker whose `broker.id` is missing or -1."""
+_POLL_S: Final = 0.02
+
+
+@dataclass
+class _Broker:
+    """A running container whose broker is told to use the ZooKeeper of another container."""
+
+    container: Container
+    given_id: str
+    log_dir: Path
+    node_id: str = ""
+    controller: Controller | None = None
+    is_joining: bool = False
+    """Whether the broker has run alone, and has been told to join a controller."""
+
+
+class ZooKeeperClusters:
+    def __init__(self, containers: Mapping[str, Container], stores: Stores) -> None:
+        self._containers = containers
+        self._stores = stores
+        self._running: dict[Container, _Broker] = {}
+
+    async def place(self, container: Container, alone: Node, settings: Mapping[str, str]) -> Node:
+        """Return the node that a container must start now: `alone`, or a broker of a cluster. Raises Refused."""
+        container.zookeeper = _zookeeper_in(container, settings)
+        if not container.zookeeper:
+            return alone
+        container.lacked_zookeeper = container.find(container.zookeeper.partition(":")[0]) is None
+        log_dir = Path(split_list(str(alone.spec.settings["log.dirs"]))[0])
+        broker = _Broker(container, _given_id(settings), log_dir)
+        await self._await_controller(broker)
+        self._running[container] = broker
+        container.resources.push_async_callback(self._leave, broker)
+        try:
+            if self._needs_controller(broker, alone):
+                return self._join(broker, alone)
+        except START_ERRORS as error:
+            raise Refused(f"the broker did not start: {error_text(error)}") from None
+        broker.node_id = broker.given_id or "1"
+        return alone
+
+    def _peers(self, broker: _Broker) -> list[_Broker]:
+        """Return the other running brokers of the same ZooKeeper."""
+        return [each for each in self._running.values() if _is_peer(broker, each.container, each.container.zookeeper)]
+
+    def _expected(self, broker: _Broker) -> list[Container]:
+        """Return the brokers of the same ZooKeeper that have yet to start, as far as their variables show.
+
+        Compose creates all containers before it starts any. A broker that this misses joins the cluster all the same.
+        """
+        expected = []
+        for each in self._containers.values():
+            is_due = (each.status == CREATED or each.is_up) and each not in self._running
+            if is_due and each.kind == "kafka" and each.spec.is_server:
+                settings = each.spec.settings
+                is_replacement = bool(broker.given_id) and _given_id(settings) == broker.given_id
+                if _is_peer(broker, each, _zookeeper_in(each, settings)) and not is_replacement:
+                    expected.append(each)
+        return expected
+
+    async def _await_controller(self, broker: _Broker) -> None:
+        """Wait until the running brokers of the same ZooKeeper have a controller, or until none is left."""
+        while True:
+            peers = self._peers(broker)
+            for peer in peers:
+                if peer.node_id == broker.given_id != "":
+                    raise Refused(
+                        f"{peer.container.name} has the same ZooKeeper and the same broker.id, {peer.node_id}"
+                    )
+            waiting = [each for each in peers if each.controller is None or each.controller.is_stopping]
+            if not waiting:
+                return
+            for peer in waiting:
+                if peer.container.status == PAUSED:
+                    raise Refused(f"the broker cannot form a cluster with {peer.container.name} while that is paused")
+                if peer.controller is None and peer.container.is_ready and peer.container.nodes and not peer.is_joining:
+                    peer.is_joining = True
+                    peer.container.background(self._restart_in_cluster(peer))
+            await asyncio.sleep(_POLL_S)
+
+    def _needs_controller(self, broker: _Broker, alone: Node) -> bool:
+        data = read_data(broker.log_dir)
+        if self._peers(broker):
+            return True
+        if data is not None and (data.has_followed_controller or self._stores.find(data.directory_id)):
+            return True
+        if not self._expected(broker):
+            return False
+        # Only a node that is its own controller creates Bitnami's SCRAM users. It takes them along when it joins.
+        return data is not None or not _config(alone.spec, alone.environ, "1").scram_users
+
+    async def _restart_in_cluster(self, broker: _Broker) -> None:
+        container = broker.container
+        (alone,) = container.nodes
+        container.log("klamm: another broker has the same ZooKeeper, so this one restarts to form a cluster with it")
+        await container.stop_node(alone, is_clean=True)
+        await container.start_node(self._join(broker, alone))
+
+    def _join(self, broker: _Broker, alone: Node) -> Node:
+        """Add a broker to its peers' controller, or start one. Return the node that replaces `alone`."""
+        container = broker.container
+        data = read_data(broker.log_dir)
+        peers = self._peers(broker)
+        expected = self._expected(broker)
+        broker.node_id = broker.given_id or self._generated_id(broker, data)
+        spec = alone.spec._replace(profile=container.host.options.profile or profiles.KAFKA)
+        environ = without_setting(alone.environ, _CONNECT)
+        config = _config(spec, environ, broker.node_id)
+
+        controller = peers[0].controller if peers else None
+        if controller is None:
+            log_dirs = [broker.log_dir, *map(likely_log_dir, expected)]
+            controller = self._start_controller(log_dirs, config, environ["CLUSTER_ID"])
+        broker.controller = controller
+        controller.add(container)
+        container.resources.enter_context(self._stores.holding(controller.store))
+        if data is not None:
+            admit(self._stores, controller.store, controller.cluster_id, data)
+        container.background(self._register_data(broker, controller))
+
+        settings = controller.broker_settings(config, 1 + len(peers) + len(expected))
+        spec = spec._replace(settings={**spec.settings, **settings, **_id_settings(broker.node_id)})
+        return Node(spec, environ | {"CLUSTER_ID": controller.cluster_id})
+
+    def _generated_id(self, broker: _Broker, data: BrokerData | None) -> str:
+        """Return the id in the broker's data, or else the first that no other broker has, even a stopped one."""
+        if data is not None:
+            return str(data.properties.node_id)
+        taken = {each.node_id for each in self._peers(broker)}
+        for each in self._containers.values():
+            if each.kind == "kafka" and (other := read_data(likely_log_dir(each))):
+                taken.add(str(other.properties.node_id))
+        return next(each for each in map(str, itertools.count(_FIRST_GENERATED_ID)) if each not in taken)
+
+    def _start_controller(self, log_dirs: list[Path], first: BrokerConfig, new_cluster_id: str) -> Controller:
+        store = choose_store(self._stores, [data for data in map(read_data, log_dirs) if data is not None])
+        log_dir = controller_directory(store)
+        stored = read_data(log_dir)
+        return Controller(store, log_dir, new_cluster_id if stored is None else stored.properties.cluster_id, first)
+
+    async def _register_data(self, broker: _Broker, controller: Controller) -> None:
+        """Tie the store to the broker's log directory, as soon as the node has formatted that."""
+        while (data := read_data(broker.log_dir)) is None:
+            await asyncio.sleep(_POLL_S)
+        self._stores.add_owners(controller.store, {data.directory_id: data.path})
+
+    async def _leave(self, broker: _Broker) -> None:
+        if broker.controller is not None:
+            with self._stores.holding(broker.controller.store):
+                await broker.controller.remove(broker.container)
+        del self._running[broker.container]
+
+
+def _zookeeper_in(container: Container, settings: Mapping[str, str]) -> str:
+    """Return `zookeeper.connect`, or "" if the broker uses KRaft or a ZooKeeper in its own container."""
+    address = settings.get(_CONNECT, "").strip()
+    is_own = address.partition(":")[0] in LOCAL_NAMES and "host" not in container.networks
+    return "" if is_own or "process.roles" in settings else address
+
+
+def _is_peer(broker: _Broker, other: Container, zookeeper: str) -> bool:
+    own = broker.container
+    shares_network = not own.networks.keys().isdisjoint(other.networks)
+    return other is not own and shares_network and not _servers(own.zookeeper).isdisjoint(_servers(zookeeper))
+
+
+def _servers(address: str) -> set[tuple[str, str, str]]:
+    """Return the host, port and path of each server in an address such as `zk1:2181,zk2/kafka`."""
+    servers, _, path = address.partition("/")
+    found = set()
+    for server in filter(None, split_list(servers)):
+        host, _, port = server.lower().partition(":")
+        found.add((host, port or "2181", path))
+    return found
+
+
+def _given_id(settings: Mapping[str, str]) -> str:
+    node_id = node_id_in(settings)
+    return "" if node_id == "-1" else node_id
+
+
+def _id_settings(node_id: str) -> dict[str, str]:
+    return {"node.id": node_id, "broker.id": node_id}
+
+
+def _config(spec: ClusterSpec, environ: Mapping[str, str], node_id: str) -> BrokerConfig:
+    """Return the configuration that a broker would have alone."""
+    spec = spec._replace(settings={**spec.settings, **_id_settings(node_id)})
+    return plan_cluster(spec, environ).nodes[0].config()
