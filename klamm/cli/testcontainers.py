@@ -26,6 +26,7 @@ examples:
   klamm testcontainers -- pytest
   klamm testcontainers -- mvn test
   klamm testcontainers --socket ~/.klamm.sock --console
+  klamm testcontainers --socket ~/.klamm.sock --skip-others
   klamm testcontainers --image registry.example.com/our-kafka=kafka -- go test ./..."""
 HOST_VARIABLES: Final = ("TESTCONTAINERS_HOST_OVERRIDE", "TC_HOST")
 """The variables that tell Testcontainers where published ports are."""
@@ -56,6 +57,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--console", action="store_true", help="give each broker the web console, on loopback")
     parser.add_argument("--control", action="store_true", help="give each broker a control port, on loopback")
+    parser.add_argument(
+        "--skip-others",
+        action="store_true",
+        help="run nothing for a Compose service that neither klamm nor a container\nengine can run, but report success",
+    )
     parser.add_argument(
         "--image",
         metavar="NAME=KIND",
@@ -121,6 +127,7 @@ def run(args: argparse.Namespace) -> int:
         "has_command": bool(command),
         "has_console": args.console,
         "has_control": args.control,
+        "skips_others": args.skip_others,
     }
     arguments = ["-P", "-m", "klamm.testcontainers", json.dumps(options)]
     if not command:

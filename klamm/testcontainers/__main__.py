@@ -64,10 +64,10 @@ async def _serve(home: Home, options: Options) -> int:
         processes.watch_parent(statuses.append, stopping.set)
     processes.on_stop(stopping.set)
     engine, engine_problem = await find_engine(options, os.environ)
-    inventory = Inventory(home.scratch, home.volumes, options, engine)
+    inventory = Inventory(home, options, engine, engine_problem)
     network = TcpNetwork()
     network.port_map = home
-    api = Api(inventory, engine_problem)
+    api = Api(inventory)
     server = HttpServer(network, SystemClock(loop), partial(in_background, api.respond), _LIMITS)
     await server.start("", 0)
     try:
@@ -88,6 +88,8 @@ def _greeting(home: Home, options: Options, engine_problem: str) -> str:
     others = "Other images run in your container engine"
     if engine_problem:
         others = f"Other images need a container engine, but {engine_problem}"
+    if options.skips_others:
+        others += ".\nCompose services that cannot run are skipped, and report success"
     return _GREETING.format(
         address=address,
         for_shell=join_command([address]),

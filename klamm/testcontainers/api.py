@@ -3,42 +3,34 @@
 from __future__ import annotations
 
 import json
-import re
 from typing import Final
 
 from klamm.http.message import TEXT, Request, Response
-from klamm.testcontainers import descriptions, network_api, volume_api
+from klamm.testcontainers import creation, descriptions, network_api, skipping, volume_api
 from klamm.testcontainers.container import RESTARTING, Container
 from klamm.testcontainers.container_api import ContainerApi
-from klamm.testcontainers.docker_requests import Fields, container_spec
+from klamm.testcontainers.docker_requests import ContainerSpec, Fields, container_spec
 from klamm.testcontainers.errors import ApiError, Refused
 from klamm.testcontainers.exec_api import ExecApi
 from klamm.testcontainers.filters import Filters
-from klamm.testcontainers.images import IMAGES
+from klamm.testcontainers.image_api import ImageApi
 from klamm.testcontainers.inventory import Inventory
 from klamm.testcontainers.json_api import is_set, json_response, plain_path
 from klamm.testcontainers.real_containers import RealContainers
-from klamm.testcontainers.real_engine import IDENTITY, IDENTITY_QUERY, RealEngine
+from klamm.testcontainers.real_engine import IDENTITY, IDENTITY_QUERY
 
 _PING_HEADERS: Final = (("Api-Version", descriptions.API_VERSION), ("Ostype", "linux"))
-_BUILD_PATHS: Final = ("build", "session", "grpc")
-_OTHER_SERVICES: Final = (
-    " With Compose, name only the services that klamm runs, as in `docker compose up -d kafka`."
-    " For the others, start an engine and then klamm."
-)
-_LIKE_A_BROKER: Final = re.compile(r"([^@]*?(kafka|redpanda|registry|zookeeper))([:@][^/]*)?")
 
 
 class Api:
-    """The handler of the endpoint. `engine_problem` says why the inventory has no real engine."""
+    """The handler of the endpoint."""
 
-    def __init__(self, inventory: Inventory, engine_problem: str) -> None:
+    def __init__(self, inventory: Inventory) -> None:
         self._inventory = inventory
-        self._engine_problem = engine_problem
+        self._images = ImageApi(inventory)
         self._execs = ExecApi(inventory)
         self._containers = ContainerApi(inventory, self._execs)
         self._real_containers = RealContainers(inventory)
-        self._image_names: dict[str, str] = {}
 
     async def respond(self, request: Request) -> Response:
         path = plain_path(request).strip("/")
@@ -58,7 +50,9 @@ class Api:
             case "containers":
                 return await self._for_containers(request, rest)
             case "images":
-                return self._for_images(request, rest)
+                return self._images.respond(request, rest)
+            case "build" | "session" | "grpc":
+                return self._images.build(request, group)
             case "networks":
                 return await network_api.respond(self._inventory, request, rest)
             case "volumes":
@@ -79,21 +73,8 @@ class Api:
         return None
 
     async def _pass_on(self, request: Request, path: str) -> Response:
-        if path in _BUILD_PATHS:
-            return self._require_engine("building an image", _OTHER_SERVICES).forward(request)
-        engine = self._require_engine(f"/{path}")
+        engine = self._inventory.require_engine(f"/{path}")
         return await engine.send(request) if request.method == "DELETE" else engine.forward(request)
-
-    def _require_engine(self, what: str, advice: str = "") -> RealEngine:
-        if self._inventory.engine is None:
-            raise Refused(f"{what} needs a container engine, but {self._engine_problem}.{advice}")
-        return self._inventory.engine
-
-    def _engine_for(self, image: str) -> RealEngine:
-        if match := _LIKE_A_BROKER.fullmatch(image):
-            advice = f" If it is a mirror of an image that klamm knows, pass `--image {match[1]}={match[2]}` to klamm."
-            return self._require_engine(image, advice)
-        return self._require_engine(image, _OTHER_SERVICES)
 
     # -- containers --
 
@@ -117,15 +98,33 @@ class Api:
 
     async def _create_container(self, request: Request) -> Response:
         spec = container_spec(Fields.parse(request.body))
-        spec = spec._replace(image=self._image_name(spec.image))
+        spec = spec._replace(image=self._images.name_of(spec.image))
         kind = self._inventory.kind_of(spec.image)
         if kind == "zookeeper" or "zookeeper" in spec.image:
             self._inventory.messages.has_zookeeper = True
-        if kind is None:
-            return await self._real_containers.create(self._engine_for(spec.image), request, spec)
-        self._image_names[descriptions.image_id(spec.image)] = spec.image
-        container = await self._inventory.create(request.parameters().get("name", "").lstrip("/"), spec, kind)
-        return json_response({"Id": container.id, "Warnings": []}, 201)
+        name = request.parameters().get("name", "").lstrip("/")
+        if reason := self._reason_to_skip(spec, kind):
+            container = await self._inventory.create(name, spec, skipping.SKIPPED)
+            warnings = [skipping.warning(spec, reason)]
+            container.warn(warnings[0])
+        elif kind is None:
+            return await self._real_containers.create(self._images.engine_for(spec.image), request, spec)
+        else:
+            container = await self._inventory.create(name, spec, kind)
+            warnings = []
+            for option in creation.options_without_effect(spec):
+                container.warn(f"the option {option} has no effect")
+        self._images.remember(spec.image)
+        return json_response({"Id": container.id, "Warnings": warnings}, 201)
+
+    def _reason_to_skip(self, spec: ContainerSpec, kind: str | None) -> str:
+        if not skipping.may_skip(spec, self._inventory.options):
+            return ""
+        if kind is not None:
+            return skipping.missing_feature(spec, kind)
+        if self._inventory.engine is None:
+            return f"{spec.image} needs a container engine"
+        return self._real_containers.problem(spec)
 
     async def _list_containers(self, request: Request) -> Response:
         inventory = self._inventory
@@ -141,29 +140,6 @@ class Api:
                 return response
             rows += json.loads(response.body) or []
         return json_response(rows)
-
-    # -- images --
-
-    def _image_name(self, key: str) -> str:
-        """Return the name for an image id that klamm has given out. Any other key is returned unchanged."""
-        return self._image_names.get(f"sha256:{key.removeprefix('sha256:')}", key)
-
-    def _for_images(self, request: Request, path: str) -> Response | None:
-        inventory = self._inventory
-        if path == "create":
-            name = request.parameters().get("fromImage", "")
-            if inventory.kind_of(name) is None:
-                self._engine_for(name or "importing an image")
-                return None
-            return json_response({"status": f"Status: Image is up to date for {name}"})
-        if request.method == "GET" and path.endswith("/json"):
-            name = self._image_name(path.removesuffix("/json"))
-            if (kind := inventory.kind_of(name)) is not None:
-                self._image_names[descriptions.image_id(name)] = name
-                return json_response(descriptions.image_details(name, IMAGES[kind]))
-            if inventory.engine is None:
-                raise ApiError(404, f"No such image: {name}")
-        return json_response([]) if path == "json" and inventory.engine is None else None
 
 
 def _matches(container: Container, filters: Filters) -> bool:

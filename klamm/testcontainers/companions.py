@@ -144,13 +144,22 @@ async def start_registry(container: Container, port: int, store: Path, tls: Mapp
     await container.start_node(Node(spec, {}))
 
 
+def registry_problem(environ: Mapping[str, str]) -> str:
+    """Return why a registry's variables must be refused, or ""."""
+    for variable in sorted(environ):
+        name = variable.removeprefix(_REGISTRY)
+        if name != variable and name not in _HONOURED and not _HARMLESS.fullmatch(name):
+            return f"klamm's Schema Registry does not support {variable}"
+    return ""
+
+
 async def schema_registry(shell: Shell, words: list[str], streams: Streams) -> int:
     """Run Confluent's Schema Registry."""
     container = shell.container
     given = {name.removeprefix(_REGISTRY): text for name, text in shell.environ.items() if name.startswith(_REGISTRY)}
+    if problem := registry_problem(shell.environ):
+        raise Refused(problem)
     for name in sorted(given.keys() - _HONOURED):
-        if not _HARMLESS.fullmatch(name):
-            raise Refused(f"klamm's Schema Registry does not support {_REGISTRY}{name}")
         container.warn(f"{_REGISTRY}{name} has no effect")
     listeners = given.get("LISTENERS", f"http://:{given.get('PORT', '8081')}")
     ports = [_listener_port(listener) for listener in listeners.split(",")]

@@ -55,6 +55,10 @@ class Host(Protocol):
         """Return the ports on this machine that lead to a service in any of klamm's containers."""
         ...
 
+    def all_labels(self) -> list[Mapping[str, str]]:
+        """Return the labels of each of klamm's containers, and of what klamm has created in the real engine."""
+        ...
+
     def new_cleaner(self, ryuk: Container) -> Cleaner: ...
 
     def peers(self, container: Container) -> Iterable[tuple[Container, Iterable[str]]]:

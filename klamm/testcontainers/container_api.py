@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 
 from klamm.http.message import Request, Response
 from klamm.http.streamed_body import StreamedBody
-from klamm.testcontainers import creation, descriptions, running
+from klamm.testcontainers import creation, descriptions, running, skipping
 from klamm.testcontainers.attached import Attached
 from klamm.testcontainers.container import INTERRUPTED, KILLED, RESTARTING, TERMINATED, Container
 from klamm.testcontainers.errors import ApiError, Refused
@@ -37,6 +37,8 @@ class ContainerApi:
         return json_response(descriptions.container_details(container, self._inventory.image_of(container)))
 
     async def _start(self, container: Container, request: Request) -> Response:
+        if container.kind == skipping.SKIPPED:
+            skipping.require_kafka(container, self._inventory.containers.values())
         await running.start(container, self._inventory.image_of(container))
         return NO_CONTENT
 

@@ -14,6 +14,7 @@ from klamm.testcontainers.docker_requests import ContainerSpec, Mount
 from klamm.testcontainers.errors import ApiError, Refused
 from klamm.testcontainers.images import IMAGES, Image
 from klamm.testcontainers.options import Options
+from klamm.testcontainers.skipping import SKIPPED
 from klamm.testcontainers.volumes import Volume
 
 _REFUSED_OPTIONS: Final = ("VolumesFrom", "NetworkDisabled")
@@ -84,9 +85,10 @@ def mount(container: Container, volume_of: Callable[[str], Volume]) -> None:
             if each.is_volume:
                 container.volumes[each.source] = volume_of(each.source)
                 source = container.volumes[each.source].data
-            container.files.mount(
-                source, each.target, is_read_only=each.is_read_only, creates_source=each.creates_source
-            )
+            if container.kind != SKIPPED:
+                container.files.mount(
+                    source, each.target, is_read_only=each.is_read_only, creates_source=each.creates_source
+                )
         except OSError as error:
             raise Refused(f"cannot mount {each.source} at {each.target}: {error.strerror}") from None
 

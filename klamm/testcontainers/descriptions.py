@@ -16,6 +16,7 @@ from klamm.testcontainers.health import Health, HealthStatus
 from klamm.testcontainers.images import Image
 from klamm.testcontainers.networks import Network
 from klamm.testcontainers.output import time_text
+from klamm.testcontainers.skipping import SKIPPED
 from klamm.testcontainers.volumes import Volume
 
 API_VERSION: Final = "1.44"
@@ -113,6 +114,8 @@ def _status_text(container: Container) -> str:
         return "Created"
     if container.status == PAUSED:
         return "Up (Paused)"
+    if container.kind == SKIPPED:
+        return "Up (skipped)"
     if container.health is None:
         return "Up"
     if container.health.status is HealthStatus.STARTING:

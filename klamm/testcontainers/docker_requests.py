@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, TypeVar
 
@@ -119,12 +120,22 @@ class ContainerSpec(NamedTuple):
         return {}
 
     @property
+    def command_line(self) -> str:
+        """The container's own entry point and command, as one text."""
+        return " ".join([*self.entry_point, *self.command])
+
+    @property
     def is_server(self) -> bool:
         """Whether the container seems to run its image's server.
 
         A setup service may have the broker's image and variables too, but it has its own command and no ports.
         """
         return bool(self.bindings) or not (self.command or self.entry_point)
+
+
+def repository_of(image: str) -> str:
+    """Return an image's name without its tag and digest."""
+    return re.sub(r"(:[^/@]*)?(@.*)?$", "", image, count=1)
 
 
 def container_spec(body: Fields) -> ContainerSpec:

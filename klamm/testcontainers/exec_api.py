@@ -18,6 +18,7 @@ from klamm.testcontainers.json_api import json_response
 from klamm.testcontainers.output import STDERR, STDOUT
 from klamm.testcontainers.running import CANNOT_RUN
 from klamm.testcontainers.shell.interpreter import Shell, Streams
+from klamm.testcontainers.skipping import SKIPPED
 
 _KEPT_S = 300
 """How long a client can ask for the exit code of a command. Docker keeps it as long."""
@@ -40,6 +41,8 @@ class ExecApi:
 
     async def create(self, container: Container, request: Request) -> Response:
         state = _Exec(new_id(), container.id, exec_spec(Fields.parse(request.body)))
+        if container.kind == SKIPPED:
+            raise Refused(f"klamm has skipped {container.name}, so no command can run in it")
         _require_running(container)
         if state.spec.has_tty and state.spec.has_stdin:
             refuse_interactive_shell(state.spec.command)

@@ -7,9 +7,11 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from klamm.testcontainers import companions, kafka, redpanda, tools
+from klamm.testcontainers.docker_requests import repository_of
 from klamm.testcontainers.kafka_settings import configure
 from klamm.testcontainers.shell.interpreter import Program, Shell, Streams
 from klamm.testcontainers.shell.utilities import UTILITIES, returning
+from klamm.testcontainers.skipping import SKIPPED
 from klamm.tuples import NamedTuple
 
 _CONFLUENT: Final = "/etc/confluent/docker"
@@ -88,6 +90,7 @@ IMAGES: Final = {
     "zookeeper": Image(r"confluentinc/cp-zookeeper", _ZOOKEEPER_PROGRAMS, [2181]),
     "registry": Image(r"confluentinc/cp-schema-registry", _programs(companions.schema_registry), [8081]),
     "ryuk": Image(r"testcontainers/ryuk", _programs(companions.ryuk), [8080]),
+    SKIPPED: Image(r"(?!)", {}, [], ["skipped"]),  # no name leads to it
 }
 _OTHER_ZOOKEEPERS: Final = "zookeeper"
 """These images also serve tests of ZooKeeper itself, so klamm imitates them only if there is no real engine."""
@@ -95,7 +98,7 @@ _OTHER_ZOOKEEPERS: Final = "zookeeper"
 
 def kind_of(image: str, more: Mapping[str, str], *, has_real_engine: bool) -> str | None:
     """Return an image's key in `IMAGES`, or None if klamm does not imitate it. `more` has the user's own names."""
-    repository = re.sub(r"(:[^/@]*)?(@.*)?$", "", image, count=1)
+    repository = repository_of(image)
     names = {re.escape(name): kind for name, kind in more.items()} | {each.names: kind for kind, each in IMAGES.items()}
     if not has_real_engine:
         names[_OTHER_ZOOKEEPERS] = "zookeeper"

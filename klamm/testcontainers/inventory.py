@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import itertools
 import shutil
-from pathlib import Path
+from collections.abc import Mapping
 from typing import Final
 from urllib.parse import quote
 
@@ -18,11 +18,13 @@ from klamm.testcontainers.container import EXITED, KILLED, RESTARTING, Container
 from klamm.testcontainers.docker_requests import ContainerSpec
 from klamm.testcontainers.errors import ApiError, Refused
 from klamm.testcontainers.events import Events
+from klamm.testcontainers.home import Home
 from klamm.testcontainers.images import IMAGES, Image, kind_of
 from klamm.testcontainers.messages import COMPOSE_SERVICE, Messages
 from klamm.testcontainers.networks import DEFAULT_NETWORKS, Networks
 from klamm.testcontainers.options import Options
 from klamm.testcontainers.real_engine import RealEngine
+from klamm.testcontainers.skipping import SKIPPED, stand_in
 from klamm.testcontainers.stores import Stores
 from klamm.testcontainers.volumes import ANONYMOUS, Volume, Volumes
 from klamm.testcontainers.zookeeper_clusters import ZooKeeperClusters
@@ -35,15 +37,17 @@ _SHORT_ID: Final = 12
 class Inventory:
     """The `Host` of the containers."""
 
-    def __init__(self, scratch: Path, volumes: Path, options: Options, engine: RealEngine | None) -> None:
-        self._scratch = scratch
+    def __init__(self, home: Home, options: Options, engine: RealEngine | None, engine_problem: str) -> None:
+        self._scratch = home.scratch
         self.options = options
         self.engine = engine
+        self.engine_problem = engine_problem
+        """Why there is no real engine."""
         self.containers: dict[str, Container] = {}
         self.networks = Networks(engine)
-        self.volumes = Volumes(volumes, scratch)
-        self.schema_stores = Stores(volumes.parent, "schemas")
-        self._metadata_stores = Stores(volumes.parent, "controllers")
+        self.volumes = Volumes(home.volumes, home.scratch)
+        self.schema_stores = Stores(home.volumes.parent, "schemas")
+        self._metadata_stores = Stores(home.volumes.parent, "controllers")
         self.zookeeper_clusters = ZooKeeperClusters(self.containers, self._metadata_stores)
         self.events = Events(engine)
         self.messages = Messages(has_command=options.has_command)
@@ -71,6 +75,12 @@ class Inventory:
 
     def host_ports(self) -> list[int]:
         return [port for each in list(self.containers.values()) for port in each.ports.served_on_host()]
+
+    def all_labels(self) -> list[Mapping[str, str]]:
+        labels = [each.spec.labels for each in self.containers.values()]
+        if self.engine is not None:
+            labels += self.engine.created.values()
+        return labels
 
     def tell(self, container: Container, text: str) -> None:
         self.messages.say(f"{container.spec.labels.get(COMPOSE_SERVICE, container.spec.image)}: {text}")
@@ -111,6 +121,11 @@ class Inventory:
 
     # -- for the API --
 
+    def require_engine(self, what: str, advice: str = "") -> RealEngine:
+        if self.engine is None:
+            raise Refused(f"{what} needs a container engine, but {self.engine_problem}. {advice}".strip())
+        return self.engine
+
     def kind_of(self, image: str) -> str | None:
         """Return the key in `IMAGES` of the image that klamm imitates under this name, or None."""
         return kind_of(image, self.options.images, has_real_engine=self.engine is not None)
@@ -142,14 +157,17 @@ class Inventory:
             raise ApiError(409, f'Conflict. The container name "/{name}" is already in use.')
 
     async def create(self, name: str, spec: ContainerSpec, kind: str) -> Container:
-        creation.check(spec, IMAGES[kind], self.options)
+        if kind == SKIPPED:
+            spec = stand_in(spec)
+        else:
+            creation.check(spec, IMAGES[kind], self.options)
         networks = {key: await self.networks.require(key) for key in spec.aliases}
         if self._is_closing:
             raise ApiError(503, "the endpoint is stopping")
         self.require_free_name(name)
         container_id = new_id()
         name = name or f"klamm-{container_id[:_SHORT_ID]}"
-        if COMPOSE_SERVICE in spec.labels:
+        if COMPOSE_SERVICE in spec.labels and kind != SKIPPED:
             spec = creation.with_image_volumes(spec, ANONYMOUS + container_id)
         identity = container_id, name, self._free_address()
         container = Container(self, identity, kind, spec, self._scratch / container_id)
@@ -160,8 +178,6 @@ class Inventory:
             raise
         for key, network in networks.items():
             container.connect(network, spec.aliases[key])
-        for option in creation.options_without_effect(spec):
-            container.warn(f"the option {option} has no effect")
         self.containers[container_id] = container
         container.announce("create")
         return container

@@ -18,3 +18,4 @@ class Options(NamedTuple):
     has_command: bool
     has_console: bool
     has_control: bool
+    skips_others: bool = False

@@ -16,6 +16,7 @@ from klamm.testcontainers.messages import COMPOSE_SERVICE
 from klamm.testcontainers.networks import DEFAULT_NETWORKS
 from klamm.testcontainers.ports import HOST_ALIASES
 from klamm.testcontainers.real_engine import RealEngine
+from klamm.testcontainers.skipping import ADVICE, SKIPPED
 
 _REASON: Final = "because klamm's containers run outside the container engine"
 
@@ -28,16 +29,23 @@ class RealContainers:
         self._volumes: set[str] = set()
         """The names of the volumes that real containers have mounted."""
 
-    async def create(self, engine: RealEngine, request: Request, spec: ContainerSpec) -> Response:
-        """Create a container, unless its variables or command show that it would connect to one of klamm's."""
-        networks = {self._inventory.networks.name_of(key) for key in spec.aliases}
+    def problem(self, spec: ContainerSpec) -> str:
+        """Return why a container would fail if its variables or command name one of klamm's, or else ""."""
         text = "\n".join([*spec.environ.values(), *spec.entry_point, *spec.command])
         for container in self._inventory.containers.values():
-            if address := _address_in(text, container, networks):
-                raise Refused(f"{spec.image} cannot reach {address}, {_REASON}. {_way_out(spec)}")
+            if address := _address_in(text, container, self._networks(spec)):
+                return f"{spec.image} cannot reach {address}, {_REASON}"
+        return ""
+
+    def _networks(self, spec: ContainerSpec) -> set[str]:
+        return {self._inventory.networks.name_of(key) for key in spec.aliases}
+
+    async def create(self, engine: RealEngine, request: Request, spec: ContainerSpec) -> Response:
+        if problem := self.problem(spec):
+            raise Refused(f"{problem}. {_way_out(spec)}")
         response = await engine.create(request, "containers", spec.labels)
         if response.status < 300:
-            for network in networks - DEFAULT_NETWORKS:
+            for network in self._networks(spec) - DEFAULT_NETWORKS:
                 self._images.setdefault(network, set()).add(spec.image)
             self._volumes.update(each.source for each in spec.mounts if each.is_volume)
         return response
@@ -46,6 +54,8 @@ class RealContainers:
         """Name the networks and volumes that real containers seem to share with klamm's."""
         messages = self._inventory.messages
         for container in self._inventory.containers.values():
+            if container.kind == SKIPPED:
+                continue
             for name in self._volumes.intersection(container.volumes):
                 messages.say(f"{container.name} cannot share the volume {name} with a real container, {_REASON}")
             if not creation.is_broker(self._inventory.image_of(container)):
@@ -76,5 +86,5 @@ def _way_out(spec: ContainerSpec) -> str:
         return "Use klamm's image for this test"
     return (
         f"Start the other services with `docker compose up --scale {service}=0`, and run {service} on this machine. "
-        "To look at records, pass --console to klamm"
+        f"To look at records, pass --console to klamm. {ADVICE}"
     )

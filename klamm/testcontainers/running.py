@@ -6,6 +6,7 @@ import asyncio
 from functools import partial
 from typing import Final
 
+from klamm.testcontainers import skipping
 from klamm.testcontainers.container import RUNNING, Container
 from klamm.testcontainers.creation import command_of, wanted_ports
 from klamm.testcontainers.errors import Refused
@@ -21,6 +22,9 @@ _PROBE_BYTES_MAX: Final = 4096
 
 
 async def start(container: Container, image: Image) -> None:
+    if container.kind == skipping.SKIPPED:
+        await container.start({}, partial(skipping.run, container))
+        return
     ports = wanted_ports(container.spec, image, container.host.options)
     await container.start(ports, partial(_run_command, container, image))
 
