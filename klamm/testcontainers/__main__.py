@@ -48,8 +48,10 @@ In a shell, or as the variables of an IDE's run configuration:
   export DOCKER_HOST={for_shell}
   export TESTCONTAINERS_HOST_OVERRIDE=localhost TESTCONTAINERS_CONNECTION_MODE=docker_host
 
-Or for Java and Go, in ~/.testcontainers.properties:
-  docker.host={for_java}
+Or in ~/.testcontainers.properties, for Java:
+  docker.host={for_properties}
+and for Go, which prefers a running Docker to that line:
+  tc.host={for_properties}
 
 Volumes are kept in {volumes}.
 {others}."""
@@ -93,7 +95,7 @@ def _greeting(home: Home, options: Options, engine_problem: str) -> str:
     return _GREETING.format(
         address=address,
         for_shell=join_command([address]),
-        for_java=escape_value(address),
+        for_properties=escape_value(address),
         volumes=home.volumes,
         others=others,
     )
