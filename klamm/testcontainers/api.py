@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
+from operator import itemgetter
 from typing import Final
 
 from klamm.http.message import TEXT, Request, Response
-from klamm.testcontainers import creation, descriptions, network_api, skipping, volume_api
+from klamm.testcontainers import creation_warnings, descriptions, network_api, skipping, unused_fields, volume_api
 from klamm.testcontainers.container import RESTARTING, Container
 from klamm.testcontainers.container_api import ContainerApi
 from klamm.testcontainers.docker_requests import ContainerSpec, Fields, container_spec
@@ -20,6 +21,11 @@ from klamm.testcontainers.real_containers import RealContainers
 from klamm.testcontainers.real_engine import IDENTITY, IDENTITY_QUERY
 
 _PING_HEADERS: Final = (("Api-Version", descriptions.API_VERSION), ("Ostype", "linux"))
+_ENGINE_GROUPS: Final = (
+    "images", "auth", "commit", "system", "distribution", "plugins", "swarm", "nodes", "services", "tasks", "secrets",
+    "configs",
+)  # fmt: skip
+"""The parts of Docker's API that have requests which only a real engine serves."""
 
 
 class Api:
@@ -35,17 +41,29 @@ class Api:
     async def respond(self, request: Request) -> Response:
         path = plain_path(request).strip("/")
         try:
-            return await self._own(request, path) or await self._pass_on(request, path)
+            response = await self._own(request, path)
+            if response is None:
+                return await self._pass_on(request, path)
+            self._name_unused_parameters(request, path)
+            return response
         except ApiError as error:
             if isinstance(error, Refused):
                 self._inventory.messages.say(str(error))
             return Response(304) if error.status == 304 else json_response({"message": str(error)}, error.status)
+
+    def _name_unused_parameters(self, request: Request, path: str) -> None:
+        """Print them, because no response but that to a container's creation has a place for warnings."""
+        if path not in ("_ping", "build"):
+            for name in unused_fields.of_query(request):
+                self._inventory.messages.say(f"the parameter {name} of {request.method} /{path} has no effect")
 
     async def _own(self, request: Request, path: str) -> Response | None:
         """Serve a request, or return None if it is for the real engine."""
         group, _, rest = path.partition("/")
         if request.query == IDENTITY_QUERY:
             return Response(200, IDENTITY, TEXT)
+        if rest == "prune" and self._inventory.engine is None:
+            raise Refused(f"klamm does not prune {group}: remove them by name")
         match group:
             case "containers":
                 return await self._for_containers(request, rest)
@@ -73,6 +91,8 @@ class Api:
         return None
 
     async def _pass_on(self, request: Request, path: str) -> Response:
+        if self._inventory.engine is None and path.partition("/")[0] not in _ENGINE_GROUPS:
+            raise ApiError(404, "page not found")
         engine = self._inventory.require_engine(f"/{path}")
         return await engine.send(request) if request.method == "DELETE" else engine.forward(request)
 
@@ -111,10 +131,10 @@ class Api:
             return await self._real_containers.create(self._images.engine_for(spec.image), request, spec)
         else:
             container = await self._inventory.create(name, spec, kind)
-            warnings = []
-            for option in creation.options_without_effect(spec):
-                container.warn(f"the option {option} has no effect")
+            warnings = creation_warnings.warn(self._inventory, container, request.parameters().get("platform", ""))
         self._images.remember(spec.image)
+        if warnings:  # on a terminal, Compose shows only a service's last warning
+            warnings = ["; ".join(warnings)]
         return json_response({"Id": container.id, "Warnings": warnings}, 201)
 
     def _reason_to_skip(self, spec: ContainerSpec, kind: str | None) -> str:
@@ -129,7 +149,8 @@ class Api:
     async def _list_containers(self, request: Request) -> Response:
         inventory = self._inventory
         filters = Filters(request)
-        shows_all = is_set(request, "all") or "status" in filters.wanted
+        limit = _limit(request)
+        shows_all = is_set(request, "all") or limit is not None or "status" in filters.wanted
         rows = [
             descriptions.container_summary(each, inventory.image_of(each))
             for each in reversed(inventory.containers.values())
@@ -139,7 +160,18 @@ class Api:
             if (response := await inventory.engine.send(request)).status != 200:
                 return response
             rows += json.loads(response.body) or []
+        if limit is not None:
+            rows = sorted(rows, key=itemgetter("Created"), reverse=True)[:limit]
         return json_response(rows)
+
+
+def _limit(request: Request) -> int | None:
+    """Return how many of the newest containers to list. Clients send 0 or -1 for no limit."""
+    try:
+        limit = int(request.parameters().get("limit") or 0)
+    except ValueError:
+        raise ApiError(400, "limit must be an integer") from None
+    return limit if limit > 0 else None
 
 
 def _matches(container: Container, filters: Filters) -> bool:

@@ -43,9 +43,10 @@ class ContainerApi:
         return NO_CONTENT
 
     async def _stop(self, container: Container, request: Request) -> Response:
+        exit_code = _exit_code(_signal(request, "TERM"))
         if not container.is_up and container.status != RESTARTING:
             return Response(304)
-        await container.stop(KILLED if request.parameters().get("t") == "0" else TERMINATED)
+        await container.stop(KILLED if request.parameters().get("t") == "0" else exit_code)
         container.announce("stop")
         return NO_CONTENT
 
@@ -71,16 +72,16 @@ class ContainerApi:
         return Response(200)
 
     async def _kill(self, container: Container, request: Request) -> Response:
-        name = request.parameters().get("signal", "KILL").upper().removeprefix("SIG")
+        name = _signal(request, "KILL")
         if not container.is_up:
             raise ApiError(409, f"container {container.id} is not running")
         if name in ("STOP", "19"):
             return await self._pause(container, request)
         if name in ("CONT", "18"):
             return await self._unpause(container, request)
-        if name not in ("KILL", "9", "", "TERM", "15", "INT", "2"):
+        if name not in ("KILL", "9", "TERM", "15", "INT", "2"):
             raise Refused(f"klamm's containers do not support the signal {name}")
-        await container.stop(KILLED if name in ("KILL", "9", "") else TERMINATED)
+        await container.stop(_exit_code(name))
         return NO_CONTENT
 
     async def _pause(self, container: Container, request: Request) -> Response:
@@ -92,6 +93,8 @@ class ContainerApi:
         return NO_CONTENT
 
     async def _remove(self, container: Container, request: Request) -> Response:
+        if is_set(request, "link"):
+            raise Refused("klamm cannot remove a link from a container")
         if container.is_up and not is_set(request, "force"):
             raise ApiError(409, f"cannot remove container {container.id}: it is running. Stop it, or force the removal")
         await self._inventory.remove(container)
@@ -99,16 +102,21 @@ class ContainerApi:
 
     async def _wait(self, container: Container, request: Request) -> Response:
         """Send the head at once, because `docker run` waits for it before it starts the container."""
+        condition = request.parameters().get("condition") or "not-running"
 
         def wait(body: StreamedBody) -> None:
             def on_line(line: Line | None) -> None:
-                if line is None:
-                    body.write(json_response({"StatusCode": container.exit_code}).body)
-                    body.close()
+                if line is not None:
+                    return
+                if condition == "removed" and not container.is_removed:
+                    container.output.followers.add(on_line)  # the removal ends the output once more
+                    return
+                body.write(json_response({"StatusCode": container.exit_code}).body)
+                body.close()
 
             container.output.followers.add(on_line)
             body.on_closed = lambda: container.output.followers.discard(on_line)
-            if not container.is_up and request.parameters().get("condition", "") in ("", "not-running"):
+            if container.is_removed or (condition == "not-running" and not container.is_up):
                 on_line(None)
 
         return Response(200, content_type="application/json", stream=wait)
@@ -197,6 +205,15 @@ class ContainerApi:
                 attached.feed(container.stdin, received)
 
         return Response(200, take_over=take_over)
+
+
+def _signal(request: Request, default: str) -> str:
+    return (request.parameters().get("signal") or default).upper().removeprefix("SIG")
+
+
+def _exit_code(signal: str) -> int:
+    """Return how a signal stops a container. Docker kills a container that survives the signal of `stop`."""
+    return TERMINATED if signal in ("TERM", "15", "INT", "2") else KILLED
 
 
 def _wanted_streams(request: Request) -> list[int]:

@@ -8,6 +8,7 @@ from pathlib import Path, PurePosixPath
 from typing import Final
 
 from klamm.launch.image import DATA_DIR
+from klamm.testcontainers import unused_fields
 from klamm.testcontainers.broker_tools import tool_ports
 from klamm.testcontainers.container import Container
 from klamm.testcontainers.docker_requests import ContainerSpec, Mount
@@ -18,48 +19,16 @@ from klamm.testcontainers.skipping import SKIPPED
 from klamm.testcontainers.volumes import Volume
 
 _REFUSED_OPTIONS: Final = ("VolumesFrom", "NetworkDisabled")
-_HONOURED_OPTIONS: Final = (
-    "Image", "Env", "Cmd", "Entrypoint", "Hostname", "Labels", "ExposedPorts", "Healthcheck", "Tty", "WorkingDir",
-    "HostConfig", "NetworkingConfig", "NetworkMode", "PortBindings", "PublishAllPorts", "Binds", "Mounts", "AutoRemove",
-    "Links", "RestartPolicy", "AttachStdin", "AttachStdout", "AttachStderr", "OpenStdin", "StdinOnce",
-)  # fmt: skip
-_HARMLESS_OPTIONS: Final = (
-    "User", "Privileged", "Volumes", "name", "platform", "StopTimeout", "SecurityOpt", "UsernsMode", "ConsoleSize",
-    "Init",
-)  # fmt: skip
-"""The options that make no difference, because klamm's containers have no users, permissions or processes."""
 
 
 def check(spec: ContainerSpec, image: Image, options: Options) -> None:
     """Refuse the options that klamm lacks, if they would change what a test sees."""
-    if refused := _given_options(spec).intersection(_REFUSED_OPTIONS):
+    if refused := set(unused_fields.of_container(spec.given)).intersection(_REFUSED_OPTIONS):
         raise Refused(f"klamm's containers do not support the option {min(refused)}")
     mode = spec.network_mode.partition(":")[0]
     if mode in ("container", "none"):
         raise Refused(f"klamm's containers do not support the network mode `{mode}`")
     wanted_ports(spec, image, options)
-
-
-def options_without_effect(spec: ContainerSpec) -> list[str]:
-    names = _given_options(spec) - {*_HONOURED_OPTIONS, *_HARMLESS_OPTIONS}
-    for each in spec.given.child("HostConfig").children("Mounts"):
-        if each.child("VolumeOptions").get("Subpath", str):
-            names.add("Subpath")
-    return sorted(names)
-
-
-def _given_options(spec: ContainerSpec) -> set[str]:
-    values = spec.given.values | spec.given.child("HostConfig").values
-    return {name for name, value in values.items() if _is_given(value)}
-
-
-def _is_given(value: object) -> bool:
-    """Return whether an option differs from its default. Some clients send every option, with empty values."""
-    if isinstance(value, dict):
-        return any(name.startswith("/") or _is_given(each) for name, each in value.items())
-    if isinstance(value, list):
-        return any(map(_is_given, value))
-    return bool(value) and value not in ("no", -1)
 
 
 def image_volumes(name: str) -> list[str]:

@@ -59,12 +59,15 @@ def image_details(name: str, image: Image) -> dict[str, object]:
     }  # fmt: skip
 
 
-def network(network: Network, containers: Iterable[Container]) -> dict[str, object]:
-    members = {each.id: {"Name": each.name} for each in containers if each.is_up and network.name in each.networks}
+def network_members(members: Iterable[Container]) -> dict[str, object]:
+    return {each.id: {"Name": each.name} for each in members}
+
+
+def network(network: Network, members: Iterable[Container]) -> dict[str, object]:
     return {
         "Id": network.id, "Name": network.name, "Driver": "bridge", "Scope": "local", "Created": time_text(1),
         "IPAM": {"Driver": "default", "Config": [{"Subnet": "192.0.2.0/24", "Gateway": DEFAULT_HOST}]},
-        "Labels": network.labels, "Containers": members, "Options": {},
+        "Labels": network.labels, "Containers": network_members(members), "Options": {},
     }  # fmt: skip
 
 

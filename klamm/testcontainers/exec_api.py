@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from klamm.http.message import Request, Response
+from klamm.testcontainers import unused_fields
 from klamm.testcontainers.attached import Attached
 from klamm.testcontainers.container import INTERRUPTED, KILLED, PAUSED, RUNNING, Container
 from klamm.testcontainers.docker_requests import ExecSpec, Fields, exec_spec
@@ -40,12 +41,15 @@ class ExecApi:
         self._execs: dict[str, _Exec] = {}
 
     async def create(self, container: Container, request: Request) -> Response:
-        state = _Exec(new_id(), container.id, exec_spec(Fields.parse(request.body)))
+        body = Fields.parse(request.body)
+        state = _Exec(new_id(), container.id, exec_spec(body))
         if container.kind == SKIPPED:
             raise Refused(f"klamm has skipped {container.name}, so no command can run in it")
         _require_running(container)
         if state.spec.has_tty and state.spec.has_stdin:
             refuse_interactive_shell(state.spec.command)
+        for name in unused_fields.of_exec(body):
+            container.host.tell(container, f"exec: the option {name} has no effect")
         self._execs[state.id] = state
         return json_response({"Id": state.id}, 201)
 
@@ -54,6 +58,8 @@ class ExecApi:
         exec_id, _, action = path.partition("/")
         state = self._execs.get(exec_id)
         if state is None:
+            if self._inventory.engine is None:
+                raise ApiError(404, f"No such exec instance: {exec_id}")
             return None
         if action == "start":
             return self._start(state, request)

@@ -16,6 +16,7 @@ from klamm.testcontainers.real_engine import RealEngine
 _LIKE_A_BROKER: Final = re.compile(r"([^@]*?(kafka|redpanda|registry|zookeeper))([:@][^/]*)?")
 _OTHER_SERVICES: Final = "Start an engine and then klamm, or name only the services that klamm runs."
 _WITHOUT_BUILDKIT: Final = "To skip the build of a Compose service, leave out --build, or set DOCKER_BUILDKIT=0."
+_ENGINE_PATHS: Final = ("search", "load", "get", "prune")
 _BY_COMPOSE: Final = "com.docker.compose.image.builder"
 """A label that Compose gives to each image that it builds."""
 
@@ -61,7 +62,22 @@ class ImageApi:
             return self._pull(request.parameters().get("fromImage", ""))
         if request.method == "GET" and path.endswith("/json"):
             return self._inspect(self.name_of(path.removesuffix("/json")))
-        return json_response([]) if path == "json" and self._inventory.engine is None else None
+        if self._inventory.engine is not None or path in _ENGINE_PATHS:
+            return None
+        if path == "json":
+            return json_response([])
+        if request.method == "DELETE":
+            return self._remove(self.name_of(path))
+        key, _, action = path.rpartition("/")
+        if self._image(self.name_of(key)) is None:
+            raise self._missing(key)
+        raise Refused(f"klamm's images do not support {request.method} /images/{{name}}/{action}")
+
+    def _remove(self, name: str) -> Response:
+        """Respond to `docker rmi`. Nothing is stored for an image, so it is there again at once."""
+        if self._image(name) is None:
+            raise ApiError(404, f"No such image: {name}")
+        return json_response([{"Untagged": name}])
 
     def _pull(self, name: str) -> Response | None:
         if not name or self._image(name) is None:

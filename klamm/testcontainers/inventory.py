@@ -51,6 +51,8 @@ class Inventory:
         self.zookeeper_clusters = ZooKeeperClusters(self.containers, self._metadata_stores)
         self.events = Events(engine)
         self.messages = Messages(has_command=options.has_command)
+        self.warnings: dict[str, str] = {}
+        """The warning about each network or volume, by its path. Compose shows it only with a container's."""
         self._cleaners: set[Cleaner] = set()
         self._restarts: dict[str, asyncio.Task[None]] = {}
         self._addresses = itertools.cycle(_ADDRESSES)
@@ -126,6 +128,15 @@ class Inventory:
             raise Refused(f"{what} needs a container engine, but {self.engine_problem}. {advice}".strip())
         return self.engine
 
+    def note_unused(self, group: str, name: str, options: list[str], detail: str = "") -> None:
+        """Remember which options of a new network or volume klamm's containers will not get."""
+        path = f"/{group}s/{name}"
+        self.warnings.pop(path, None)
+        if options:
+            self.warnings[path] = f"these options of the {group} {name} have no effect: {', '.join(options)}{detail}"
+            if self.engine is None:  # otherwise only real containers may use it
+                self.messages.say(self.warnings[path])
+
     def kind_of(self, image: str) -> str | None:
         """Return the key in `IMAGES` of the image that klamm imitates under this name, or None."""
         return kind_of(image, self.options.images, has_real_engine=self.engine is not None)
@@ -151,6 +162,10 @@ class Inventory:
 
     def users_of(self, volume: Volume) -> list[Container]:
         return [each for each in self.containers.values() if volume.name in each.volumes]
+
+    def members_of(self, network: str) -> list[Container]:
+        """Return the running containers in a network."""
+        return [each for each in self.containers.values() if each.is_up and network in each.networks]
 
     def require_free_name(self, name: str) -> None:
         if any(each.name == name for each in self.containers.values()):
@@ -215,6 +230,7 @@ class Inventory:
 
     def remove_volume(self, volume: Volume) -> None:
         self.volumes.remove(volume)
+        self.warnings.pop(f"/volumes/{volume.name}", None)
         self._remove_orphans()
 
     def _remove_orphans(self) -> None:

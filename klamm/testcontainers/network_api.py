@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from klamm.http.message import Request, Response
-from klamm.testcontainers import descriptions
+from klamm.testcontainers import descriptions, unused_fields
 from klamm.testcontainers.container import Container
 from klamm.testcontainers.docker_requests import Fields
 from klamm.testcontainers.errors import ApiError, Refused
 from klamm.testcontainers.filters import Filters
 from klamm.testcontainers.inventory import Inventory, new_id
-from klamm.testcontainers.json_api import NO_CONTENT, json_response
+from klamm.testcontainers.json_api import NO_CONTENT, json_object, json_response
 from klamm.testcontainers.networks import DEFAULT_NETWORKS, Network
 
 
@@ -27,16 +27,30 @@ async def respond(inventory: Inventory, request: Request, path: str) -> Response
         return await _create(inventory, request, body) if path == "create" else None
     if request.method == "DELETE":
         return await _remove(inventory, request, key)
-    if inventory.engine is not None:
-        return None
     if not key:
-        return _list(inventory, Filters(request))
-    return json_response(descriptions.network(await inventory.networks.require(key), inventory.containers.values()))
+        return _list(inventory, Filters(request)) if inventory.engine is None else None
+    return await _inspect(inventory, request, key)
+
+
+async def _inspect(inventory: Inventory, request: Request, key: str) -> Response:
+    """Describe a network with klamm's containers. Compose does not try to remove a network that lists any."""
+    if inventory.engine is None:
+        network = await inventory.networks.require(key)
+        return json_response(descriptions.network(network, inventory.members_of(network.name)))
+    response = await inventory.engine.send(request)
+    if response.status != 200:
+        return response
+    described = json_object(response.body)
+    own = descriptions.network_members(inventory.members_of(described.get("Name", "")))
+    return json_response(described | {"Containers": (described.get("Containers") or {}) | own})
 
 
 def _change_connection(container: Container, network: Network, action: str, body: Fields) -> None:
     if action == "connect":
-        container.connect(network, body.child("EndpointConfig").words("Aliases"))
+        endpoint = body.child("EndpointConfig")
+        container.connect(network, endpoint.words("Aliases"))
+        for name in unused_fields.of_endpoint(endpoint):
+            container.warn(f"the option {name} has no effect")
     elif container.is_up:  # its open connections would go on working
         raise Refused("klamm cannot disconnect a running container from a network: pause the container instead")
     else:
@@ -53,6 +67,7 @@ async def _create(inventory: Inventory, request: Request, body: Fields) -> Respo
         response = json_response({"Id": new_id(), "Warning": ""}, 201)
     if response.status < 300:
         inventory.networks.by_name[name] = Network(Fields.parse(response.body).get("Id", str), name, body.labels())
+        inventory.note_unused("network", name, unused_fields.of_network(body))
     return response
 
 
@@ -60,6 +75,8 @@ async def _remove(inventory: Inventory, request: Request, key: str) -> Response:
     name = inventory.networks.name_of(key)
     if name in DEFAULT_NETWORKS:
         raise ApiError(403, f"{name} is a pre-defined network and cannot be removed")
+    if inventory.members_of(name):
+        raise ApiError(403, f"error while removing network: network {name} has active endpoints")
     if inventory.engine is None:
         await inventory.networks.require(key)
         response = NO_CONTENT

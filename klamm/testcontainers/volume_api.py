@@ -10,7 +10,7 @@ from __future__ import annotations
 from urllib.parse import quote
 
 from klamm.http.message import Request, Response
-from klamm.testcontainers import descriptions
+from klamm.testcontainers import descriptions, unused_fields
 from klamm.testcontainers.docker_requests import Fields
 from klamm.testcontainers.errors import ApiError
 from klamm.testcontainers.filters import Filters
@@ -30,7 +30,7 @@ async def respond(inventory: Inventory, request: Request, name: str) -> Response
     if volume is None:
         if engine is not None:
             return None
-        if is_set(request, "force"):
+        if request.method == "DELETE" and is_set(request, "force"):
             return NO_CONTENT
         raise ApiError(404, f"get {name}: no such volume")
     if request.method == "DELETE":
@@ -47,12 +47,10 @@ async def _create(inventory: Inventory, request: Request) -> Response | None:
         # Docker also succeeds if the volume exists, but then it is the user's and must not be cleaned up.
         if name and await inventory.engine.has(f"/volumes/{quote(name)}"):
             return None
+        inventory.note_unused("volume", name, unused_fields.of_volume(body), ". klamm keeps its own copy")
         return await inventory.engine.create(request, "volumes", body.labels())
     volume = inventory.volumes.create(name or new_id(), body.labels())
-    if body.get("Driver", str) not in ("", "local") or body.child("DriverOpts").names:
-        inventory.messages.say(
-            f"the driver options of the volume {volume.name} have no effect: its data is in {volume.data}"
-        )
+    inventory.note_unused("volume", volume.name, unused_fields.of_volume(body), f". Its data is in {volume.data}")
     return json_response(descriptions.volume(volume), 201)
 
 

@@ -1,6 +1,7 @@
 """Health checks, restart policies, networks, events and terminals behave as Docker's do."""
 
 import asyncio
+import re
 import shutil
 import socket
 import subprocess
@@ -117,10 +118,13 @@ def test_errors_name_the_way_out(endpoint):
         endpoint.run(command=IDLE).exec_run("bash", stdin=True, tty=True)
 
 
-def test_a_command_that_leaves_services_running_is_told_of_the_socket():
+def test_the_user_is_told_of_services_left_running_and_of_unused_parameters():
     with running() as own:
         own.run(command=IDLE, labels={"com.docker.compose.service": "kafka"})
-        assert "--socket PATH" in own.end()
+        own.docker.api.containers(size=True)
+        printed = own.end()
+        assert "--socket PATH" in printed
+        assert re.findall("the parameter .*", printed) == ["the parameter size of GET /containers/json has no effect"]
 
 
 def test_the_host_of_a_virtual_machine_is_replaced(monkeypatch):
@@ -216,3 +220,98 @@ def test_a_container_stops_quietly_before_its_background_job_has_begun():
         assert container.wait()["StatusCode"] == 0
         container.remove()
         assert "never awaited" not in endpoint.end()
+
+
+def warnings_of(endpoint, image="apache/kafka", **body):
+    return "".join(endpoint.docker.api.create_container_from_config({"Image": image, **body})["Warnings"])
+
+
+def in_network(**fields):
+    return {"NetworkingConfig": {"EndpointsConfig": {"bridge": fields}}}
+
+
+@pytest.mark.parametrize(
+    ("body", "name"),
+    [
+        ({"User": "1000"}, "User"),
+        ({"NewInDocker": 1}, "NewInDocker"),
+        ({"Healthcheck": {"StartInterval": 5}}, "StartInterval"),
+        ({"HostConfig": {"Memory": 5}}, "Memory"),
+        ({"HostConfig": {"RestartPolicy": {"Name": "often"}}}, "RestartPolicy"),
+        ({"HostConfig": {"PortBindings": {"1/tcp": [{"HostIp": "192.0.2.1"}]}}}, "HostIp"),
+        ({"HostConfig": {"Binds": ["v:/v:ro,rshared"]}}, "rshared"),
+        ({"HostConfig": {"Mounts": [{"Type": "tmpfs", "Target": "/t"}]}}, "Type=tmpfs"),
+        ({"HostConfig": {"Mounts": [{"Source": "v", "Target": "/v", "VolumeOptions": {"Subpath": "a"}}]}}, "Subpath"),
+        (in_network(IPAMConfig={"IPv4Address": "192.0.2.7"}), "IPv4Address"),
+        (in_network(MacAddress="02:00:00:00:00:01"), "MacAddress"),
+    ],
+)
+def test_the_response_names_a_field_without_effect(endpoint, body, name):
+    assert warnings_of(endpoint, **body) == f"the option {name} has no effect"
+
+
+def test_a_container_gets_the_warnings_about_its_network_and_its_volume(endpoint):
+    endpoint.docker.networks.create("closed", driver="bridge", internal=True)
+    endpoint.docker.volumes.create("remote", driver="local", driver_opts={"type": "nfs"})
+    warnings = warnings_of(endpoint, HostConfig={"NetworkMode": "closed", "Binds": ["remote:/data"]})
+    assert "network closed have no effect: Internal;" in warnings
+    assert "volume remote have no effect: DriverOpts. Its data is in /" in warnings
+
+
+@pytest.mark.parametrize(
+    ("body", "is_unusable"),
+    [
+        ({"Env": ["KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:9092"]}, True),
+        ({"Env": ["KAFKA_ADVERTISED_HOST_NAME=kafka"]}, True),
+        ({"Env": ["KAFKA_CFG_LISTENERS=A://kafka:1,C://:2", "KAFKA_CFG_CONTROLLER_LISTENER_NAMES=C"]}, True),
+        ({"image": "redpandadata/redpanda", "Cmd": ["redpanda", "start", "--advertise-kafka-addr kafka:9092"]}, True),
+        ({"Env": ["KAFKA_ADVERTISED_LISTENERS=A://kafka:9092,B://localhost:9093"]}, False),
+        ({"Env": ["KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:9092"], "Cmd": ["kafka-topics"]}, False),
+    ],
+)
+def test_a_service_that_advertises_only_its_own_name_gets_a_warning(endpoint, body, is_unusable):
+    warnings = warnings_of(endpoint, Labels={"com.docker.compose.service": "kafka"}, Hostname="kafka", **body)
+    assert ("advertises only the name kafka" in warnings) == is_unusable
+
+
+def test_query_parameters_apply(endpoint):
+    api = endpoint.docker.api
+    first, second = endpoint.run(command=IDLE), endpoint.run(command=IDLE)
+    removal = api.post(f"{api.base_url}/containers/{second.id}/wait?condition=removed", stream=True, timeout=60)
+    api.post(f"{api.base_url}/containers/{second.id}/stop?signal=SIGKILL")
+    assert endpoint.docker.containers.list(limit=1) == [second]
+    second.start()
+    second.stop()
+    second.remove()
+    assert removal.json() == {"StatusCode": 143}  # and not the first exit's
+    api.post(f"{api.base_url}/containers/{first.id}/stop?signal=SIGKILL")
+    assert first.wait()["StatusCode"] == 137
+    with pytest.raises(errors.APIError, match="cannot remove a link"):
+        first.remove(link=True)
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "status", "text"),
+    [
+        ("GET", "/exec/gone/json", 404, "No such exec instance"),
+        ("DELETE", "/images/postgres", 404, "No such image"),
+        ("GET", "/images/postgres/history", 404, "No such image"),
+        ("DELETE", "/images/apache/kafka:4.1.0", 200, "Untagged"),
+        ("GET", "/images/apache/kafka/history", 400, "images do not support"),
+        ("POST", "/volumes/prune", 400, "does not prune volumes"),
+        ("GET", "/nothing", 404, "page not found"),
+        ("GET", "/system/df", 400, "needs a container engine"),
+    ],
+)
+def test_only_a_request_for_an_engine_asks_for_one(endpoint, method, path, status, text):
+    response = endpoint.docker.api.request(method, endpoint.docker.api.base_url + path)
+    assert (response.status_code, text in response.text) == (status, True)
+
+
+def test_a_network_in_use_stays(endpoint):
+    network = endpoint.docker.networks.create("used")
+    container = endpoint.run(command=IDLE, network="used")
+    with pytest.raises(errors.APIError, match=r"403 .* has active endpoints"):
+        network.remove()
+    container.stop()
+    network.remove()

@@ -27,6 +27,8 @@ class Handler(BaseHTTPRequestHandler):
         name = body.get("Name") or body.get("Image") or "any"
         value = [{"Id": "real"}] if path == "/containers/json" else {"Id": name, "Name": name, "ApiVersion": "1.44"}
         is_missing = path.startswith("/volumes/") and self.command == "GET" and path != "/volumes/old"
+        if path == "/networks/net":
+            value["Name"] = "net"
         data = json.dumps(value).encode()
         self.wfile.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n" % (404 if is_missing else 200, len(data)))
         self.wfile.write(b"Content-Type: application/json\r\nConnection: close\r\n\r\n" + data)
@@ -66,6 +68,7 @@ def test_other_images_go_to_the_engine_and_only_marked_new_resources_are_removed
             api.create_container(
                 "connect", environment={"A": "PLAINTEXT://kafka:9092"}, host_config={"NetworkMode": "net"}
             )
+        assert list(api.inspect_network("net")["Containers"]) == [kafka.id]
         assert [each["Id"] for each in api.containers()] == [kafka.id, ryuk.id, "real"]
         assert "postgres shared a network with Kafka" in endpoint.end(1)
     changes = [each for each in engine.requests if not each.startswith("GET")]

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 
@@ -36,6 +37,8 @@ class Project:
     def __init__(self, endpoint, folder):
         self.endpoint = endpoint
         self.folder = folder
+        self.progress = ""
+        """What Compose has written to its standard error."""
 
     def define(self, **services):
         content = {"name": "shop", "services": services, "volumes": {"data": {}}}
@@ -50,6 +53,7 @@ class Project:
         process = self.begin(arguments)
         output, errors = process.communicate(stdin, timeout=120)
         assert process.returncode == status, output + errors + self.endpoint.printed()
+        self.progress += errors
         return errors if status else output
 
 
@@ -91,7 +95,8 @@ def test_everyday_commands(project):
     project.run("down -v")
     project.run("up --wait kafka")
     assert project.run(f"exec -T kafka kafka-topics {SERVER} --list") == ""
-    assert "no effect" not in project.endpoint.printed()
+    assert "no effect" not in project.endpoint.printed() + project.progress
+    assert "kafka the broker advertises only the name kafka" in project.progress
 
 
 def test_up_in_the_foreground_and_following_the_log(project):
@@ -120,7 +125,7 @@ def test_a_recreated_container_of_confluents_image_keeps_its_topics(project):
 
 def test_failures_reach_the_user(project):
     project.define(kafka=KAFKA, setup=SETUP | {"command": "sh -c 'exit 7'"}, db={"image": "postgres:16"})
-    assert "name only the services that klamm runs" in project.run("up -d", status=1)
+    assert "--skip-others" in project.run("up -d", status=1).splitlines()[-1]
     project.run("up --exit-code-from setup setup", status=7)
     project.define(kafka=KAFKA | {"healthcheck": {"test": "nc -z localhost 1", "interval": "0.1s"}})
     assert "is unhealthy" in project.run("up --wait", status=1)
@@ -142,3 +147,25 @@ def test_a_cluster_with_separate_roles(project):
     project.run("up --wait")
     assert "Created" in project.run(f"exec -T two kafka-topics {SERVER} --create --topic t --replication-factor 2")
     project.run("down")
+
+
+def test_other_services_are_skipped(tmp_path):
+    def after(**conditions):
+        return {"depends_on": {name: {"condition": f"service_{each}"} for name, each in conditions.items()}}
+
+    (tmp_path / "Dockerfile").write_text("FROM scratch")
+    with lasting_endpoint("--skip-others") as endpoint:
+        project = Project(endpoint, tmp_path)
+        project.define(
+            kafka=KAFKA,
+            db={"image": "postgres:16", "restart": "always", "volumes": ["data:/data"]},
+            migrate={"build": "."} | after(db="healthy"),
+            setup=SETUP | after(kafka="healthy", migrate="completed_successfully"),
+            app={"build": ".", "pull_policy": "build"} | after(setup="completed_successfully", db="started"),
+        )
+        endpoint.environ["DOCKER_BUILDKIT"] = "0"  # for `pull_policy`, if this machine has buildx
+        project.run("up -d --wait")
+        assert set(re.findall(r"(\w+) skipped, nothing runs", project.progress)) == {"db", "migrate", "app"}
+        assert "Created topic orders" in project.run("logs setup")
+        assert "skipped, nothing runs" in project.run("logs db")
+        project.run("down -v --rmi all")
