@@ -44,18 +44,13 @@ class Api:
             response = await self._own(request, path)
             if response is None:
                 return await self._pass_on(request, path)
-            self._name_unused_parameters(request, path)
+            for name in unused_fields.of_query(request):  # the response has no place for a warning
+                self._inventory.messages.say(f"the parameter {name} of {request.method} /{path} has no effect")
             return response
         except ApiError as error:
             if isinstance(error, Refused):
                 self._inventory.messages.say(str(error))
             return Response(304) if error.status == 304 else json_response({"message": str(error)}, error.status)
-
-    def _name_unused_parameters(self, request: Request, path: str) -> None:
-        """Print them, because no response but that to a container's creation has a place for warnings."""
-        if path not in ("_ping", "build"):
-            for name in unused_fields.of_query(request):
-                self._inventory.messages.say(f"the parameter {name} of {request.method} /{path} has no effect")
 
     async def _own(self, request: Request, path: str) -> Response | None:
         """Serve a request, or return None if it is for the real engine."""

@@ -1,6 +1,8 @@
 """Finds the fields and query parameters of Docker's requests that klamm does not apply.
 
-The tables list what klamm does apply, so a field that Docker adds later is named too. A default value never counts.
+For a creation, the tables list what klamm does apply, so a field that Docker adds later is named too. For `exec` and
+queries, they list what it does not, because the libraries for Node and Java add fields that Docker ignores as well.
+A default value never counts.
 """
 
 from __future__ import annotations
@@ -27,10 +29,6 @@ _BIND_FLAGS: Final = ("", "ro", "rw", "nocopy")
 _RESTART_POLICIES: Final = ("", "no", "always", "unless-stopped", "on-failure")
 _LOCAL_ADDRESSES: Final = ("", "0.0.0.0", "::", "127.0.0.1", "::1")
 """The addresses for a published port that include the loopback addresses, on which klamm opens it."""
-_EXEC: Final = (
-    "Cmd", "Env", "WorkingDir", "Tty", "AttachStdin", "AttachStdout", "AttachStderr", "Detach", "Container",
-    "ConsoleSize",
-)  # fmt: skip
 _DEFAULTS: Final[Mapping[str, Collection[object]]] = {
     "MemorySwappiness": [-1], "PidsLimit": [-1], "Driver": ["bridge", "local", "default"], "Scope": ["local"],
     "Consistency": ["default"], "Propagation": ["rprivate"], "Isolation": ["default"],
@@ -44,21 +42,15 @@ MINOR: Final = frozenset({
 
 Testcontainers' own modules set several of them, so only the response names them, and not the log or the terminal.
 """
-_PARAMETERS: Final[Mapping[str, Collection[str]]] = {
-    "create": ("name", "fromImage", "tag", "platform"),
-    "json": ("all", "filters", "limit"),
-    "": ("filters", "force", "v", "since", "until"),
-    "logs": ("follow", "stdout", "stderr", "since", "until", "timestamps", "tail"),
-    "attach": ("logs", "stream", "stdin", "stdout", "stderr"),
-    "stop": ("t", "signal"),
-    "restart": ("t", "signal"),
-    "kill": ("signal",),
-    "wait": ("condition",),
-    "rename": ("name",),
-    "resize": ("h", "w"),
-    "archive": ("path", "noOverwriteDirNonDir"),
+_UNUSED_IN_EXEC: Final = ("DetachKeys", "Privileged", "User")
+_UNUSED_PARAMETERS: Final[Mapping[str, Collection[str]]] = {
+    "json": ("before", "since", "size"),
+    "logs": ("details",),
+    "attach": ("detachKeys",),
+    "start": ("checkpoint", "checkpoint-dir", "detachKeys"),
+    "archive": ("copyUIDGID",),
 }
-"""The query parameters, by the last part of the request's path. "" is for paths such as `/volumes/NAME`."""
+"""Docker's query parameters that klamm does not apply, by the last part of the request's path."""
 
 
 def of_container(body: Fields) -> list[str]:
@@ -112,12 +104,12 @@ def of_volume(body: Fields) -> list[str]:
 
 
 def of_exec(body: Fields) -> list[str]:
-    return sorted(_others(body, _EXEC) - MINOR)
+    return [name for name in _UNUSED_IN_EXEC if _is_given(body.values.get(name))]
 
 
 def of_query(request: Request) -> list[str]:
-    applied = _PARAMETERS.get(request.path.rpartition("/")[2], _PARAMETERS[""])
-    return sorted(name for name in request.parameters() if name not in applied and is_set(request, name))
+    unused = _UNUSED_PARAMETERS.get(request.path.rpartition("/")[2], ())
+    return [name for name in unused if is_set(request, name)]
 
 
 def _others(fields: Fields, applied: Collection[str]) -> set[str]:

@@ -93,6 +93,7 @@ def test_a_setup_service_that_klamm_cannot_run_still_fails(endpoint):
     assert "cannot run `python`" in why_it_fails(lambda: endpoint.run(command="python a.py", labels=labels("setup")))
 
 
+@pytest.mark.soak("starts an endpoint of its own")
 def test_an_engine_keeps_the_services_that_need_no_kafka(engine):  # noqa: F811
     with running("--skip-others", docker_host=engine.url) as own:
         create = own.docker.api.create_container

@@ -90,7 +90,7 @@ def test_any_broker_can_stop_and_any_can_start_without_the_others(endpoint, tmp_
     brokers.await_ids(2, [1, 2])
 
 
-@pytest.mark.parametrize("is_running", [True, False])
+@pytest.mark.parametrize("is_running", [True, pytest.param(False, marks=pytest.mark.soak("a variant"))])
 def test_a_broker_that_has_run_alone_brings_its_topics_into_the_cluster(endpoint, tmp_path, is_running):
     brokers = Brokers(endpoint, tmp_path)
     alone = brokers.up(2)
@@ -120,6 +120,7 @@ def test_a_broker_with_a_taken_id_or_other_records_is_refused(endpoint, tmp_path
     assert brokers.values(2) == [b"2"]
 
 
+@pytest.mark.soak("starts three more brokers")
 def test_other_zookeepers_have_other_clusters_and_missing_ids_are_generated(endpoint, tmp_path):
     brokers = Brokers(endpoint, tmp_path)
     brokers.up(1, 2, BROKER_ID=-1)
@@ -145,6 +146,7 @@ def test_users_and_acls_hold_for_the_whole_cluster(endpoint, tmp_path):
         bob.create_topics([NewTopic("denied", 1, 2)])["denied"].result()
 
 
+@pytest.mark.soak("starts endpoints of its own")
 def test_mounted_folders_outlast_the_endpoint_and_its_controller(tmp_path):
     with running() as endpoint:
         brokers = Brokers(endpoint, tmp_path)
