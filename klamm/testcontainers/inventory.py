@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import itertools
 import shutil
-from pathlib import Path
+from collections.abc import Mapping
 from typing import Final
 from urllib.parse import quote
 
@@ -18,13 +18,16 @@ from klamm.testcontainers.container import EXITED, KILLED, RESTARTING, Container
 from klamm.testcontainers.docker_requests import ContainerSpec
 from klamm.testcontainers.errors import ApiError, Refused
 from klamm.testcontainers.events import Events
+from klamm.testcontainers.home import Home
 from klamm.testcontainers.images import IMAGES, Image, kind_of
 from klamm.testcontainers.messages import COMPOSE_SERVICE, Messages
 from klamm.testcontainers.networks import DEFAULT_NETWORKS, Networks
 from klamm.testcontainers.options import Options
 from klamm.testcontainers.real_engine import RealEngine
-from klamm.testcontainers.schema_stores import SchemaStores
+from klamm.testcontainers.skipping import SKIPPED, stand_in
+from klamm.testcontainers.stores import Stores
 from klamm.testcontainers.volumes import ANONYMOUS, Volume, Volumes
+from klamm.testcontainers.zookeeper_clusters import ZooKeeperClusters
 
 _ADDRESSES: Final = [f"192.0.2.{number}" for number in range(2, 255)]
 """The containers' addresses. They are reserved for documentation, so that they lead nowhere else."""
@@ -34,16 +37,22 @@ _SHORT_ID: Final = 12
 class Inventory:
     """The `Host` of the containers."""
 
-    def __init__(self, scratch: Path, volumes: Path, options: Options, engine: RealEngine | None) -> None:
-        self._scratch = scratch
+    def __init__(self, home: Home, options: Options, engine: RealEngine | None, engine_problem: str) -> None:
+        self._scratch = home.scratch
         self.options = options
         self.engine = engine
+        self.engine_problem = engine_problem
+        """Why there is no real engine."""
         self.containers: dict[str, Container] = {}
         self.networks = Networks(engine)
-        self.volumes = Volumes(volumes, scratch)
-        self.schema_stores = SchemaStores(volumes.parent)
+        self.volumes = Volumes(home.volumes, home.scratch)
+        self.schema_stores = Stores(home.volumes.parent, "schemas")
+        self._metadata_stores = Stores(home.volumes.parent, "controllers")
+        self.zookeeper_clusters = ZooKeeperClusters(self.containers, self._metadata_stores)
         self.events = Events(engine)
         self.messages = Messages(has_command=options.has_command)
+        self.warnings: dict[str, str] = {}
+        """The warning about each network or volume, by its path. Compose shows it only with a container's."""
         self._cleaners: set[Cleaner] = set()
         self._restarts: dict[str, asyncio.Task[None]] = {}
         self._addresses = itertools.cycle(_ADDRESSES)
@@ -68,6 +77,12 @@ class Inventory:
 
     def host_ports(self) -> list[int]:
         return [port for each in list(self.containers.values()) for port in each.ports.served_on_host()]
+
+    def all_labels(self) -> list[Mapping[str, str]]:
+        labels = [each.spec.labels for each in self.containers.values()]
+        if self.engine is not None:
+            labels += self.engine.created.values()
+        return labels
 
     def tell(self, container: Container, text: str) -> None:
         self.messages.say(f"{container.spec.labels.get(COMPOSE_SERVICE, container.spec.image)}: {text}")
@@ -108,15 +123,26 @@ class Inventory:
 
     # -- for the API --
 
-    def image(self, name: str) -> Image | None:
-        """Return the image that klamm imitates under this name, or None."""
-        kind = kind_of(name, self.options.images, has_real_engine=self.engine is not None)
-        return None if kind is None else IMAGES[kind]
+    def require_engine(self, what: str, advice: str = "") -> RealEngine:
+        if self.engine is None:
+            raise Refused(f"{what} needs a container engine, but {self.engine_problem}. {advice}".strip())
+        return self.engine
+
+    def note_unused(self, group: str, name: str, options: list[str], detail: str = "") -> None:
+        """Remember which options of a new network or volume klamm's containers will not get."""
+        path = f"/{group}s/{name}"
+        self.warnings.pop(path, None)
+        if options:
+            self.warnings[path] = f"these options of the {group} {name} have no effect: {', '.join(options)}{detail}"
+            if self.engine is None:  # otherwise only real containers may use it
+                self.messages.say(self.warnings[path])
+
+    def kind_of(self, image: str) -> str | None:
+        """Return the key in `IMAGES` of the image that klamm imitates under this name, or None."""
+        return kind_of(image, self.options.images, has_real_engine=self.engine is not None)
 
     def image_of(self, container: Container) -> Image:
-        image = self.image(container.spec.image)
-        assert image is not None
-        return image
+        return IMAGES[container.kind]
 
     async def find(self, key: str) -> Container | None:
         """Return klamm's container with this name, id or abbreviated id, or None if it is for the real engine."""
@@ -137,21 +163,29 @@ class Inventory:
     def users_of(self, volume: Volume) -> list[Container]:
         return [each for each in self.containers.values() if volume.name in each.volumes]
 
+    def members_of(self, network: str) -> list[Container]:
+        """Return the running containers in a network."""
+        return [each for each in self.containers.values() if each.is_up and network in each.networks]
+
     def require_free_name(self, name: str) -> None:
         if any(each.name == name for each in self.containers.values()):
             raise ApiError(409, f'Conflict. The container name "/{name}" is already in use.')
 
-    async def create(self, name: str, spec: ContainerSpec, image: Image) -> Container:
-        creation.check(spec, image, self.options)
+    async def create(self, name: str, spec: ContainerSpec, kind: str) -> Container:
+        if kind == SKIPPED:
+            spec = stand_in(spec)
+        else:
+            creation.check(spec, IMAGES[kind], self.options)
         networks = {key: await self.networks.require(key) for key in spec.aliases}
         if self._is_closing:
             raise ApiError(503, "the endpoint is stopping")
         self.require_free_name(name)
         container_id = new_id()
         name = name or f"klamm-{container_id[:_SHORT_ID]}"
-        if COMPOSE_SERVICE in spec.labels:
+        if COMPOSE_SERVICE in spec.labels and kind != SKIPPED:
             spec = creation.with_image_volumes(spec, ANONYMOUS + container_id)
-        container = Container(self, (container_id, name, self._free_address()), spec, self._scratch / container_id)
+        identity = container_id, name, self._free_address()
+        container = Container(self, identity, kind, spec, self._scratch / container_id)
         try:
             creation.mount(container, self._volume)
         except ApiError:
@@ -159,8 +193,6 @@ class Inventory:
             raise
         for key, network in networks.items():
             container.connect(network, spec.aliases[key])
-        for option in creation.options_without_effect(spec):
-            container.warn(f"the option {option} has no effect")
         self.containers[container_id] = container
         container.announce("create")
         return container
@@ -193,12 +225,17 @@ class Inventory:
         for volume in container.volumes.values():
             if volume.name.startswith(ANONYMOUS) and not self.users_of(volume):
                 self.volumes.remove(volume)
-        self.schema_stores.remove_orphans()
+        self._remove_orphans()
         container.announce("destroy")
 
     def remove_volume(self, volume: Volume) -> None:
         self.volumes.remove(volume)
+        self.warnings.pop(f"/volumes/{volume.name}", None)
+        self._remove_orphans()
+
+    def _remove_orphans(self) -> None:
         self.schema_stores.remove_orphans()
+        self._metadata_stores.remove_orphans()
 
     # -- cleaning up --
 
