@@ -47,7 +47,8 @@ def config_of(node: Node) -> BrokerConfig:
 
 async def _serve(shell: Shell, file: str | None, overrides: Mapping[str, str], streams: Streams) -> int:
     container = shell.container
-    if container.nodes or container.zookeeper:
+    is_waiting_for_cluster = bool(container.zookeeper)  # such a broker has no node yet
+    if container.nodes or is_waiting_for_cluster:
         raise Refused("a container can start only one broker")
     try:
         plan = plan_node(shell, file, overrides)
@@ -55,10 +56,8 @@ async def _serve(shell: Shell, file: str | None, overrides: Mapping[str, str], s
         raise Refused(f"the broker did not start: {error_text(error)}") from None
     for warning in plan.warnings:
         container.warn(warning)
-    node = await container.host.zookeeper_clusters.place(
-        container, container.broker(plan.spec, plan.environ), plan.settings
-    )
-    await container.start_node(node)
+    alone = container.broker(plan.spec, plan.environ)
+    node = await container.host.zookeeper_clusters.start(container, alone, plan.settings)
     config = config_of(node)
     for warning in config.warnings:
         if not _SET_BY_MODULES.search(warning):

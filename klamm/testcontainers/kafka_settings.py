@@ -7,7 +7,6 @@ import re
 import shutil
 from collections.abc import Mapping
 from enum import Enum, auto
-from pathlib import Path
 from typing import Final
 
 from klamm.launch import image
@@ -23,6 +22,7 @@ from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.files import Files
 from klamm.testcontainers.nodes import INITIAL_CONTROLLERS
 from klamm.testcontainers.shell.interpreter import Shell, Streams
+from klamm.testcontainers.zookeeper_data import BrokerData
 from klamm.tuples import NamedTuple
 
 _STOCK_FILES: Final = tuple(
@@ -253,11 +253,12 @@ def _data_directory(files: Files, image_name: str) -> str:
     return image.DATA_DIR
 
 
-def likely_log_dir(container: Container) -> Path:
-    """Return the first log directory of a container that need not have started, as far as its variables show."""
-    files = container.files
-    default = _data_directory(files, container.spec.image)
-    return files.real(image.add_defaults({}, container.spec.settings, files.is_mount, default)[0])
+def likely_data(container: Container) -> BrokerData:
+    """Return the folders of a container that need not have started, as far as its variables show."""
+    files, settings = container.files, container.spec.settings
+    log_dirs = image.add_defaults({}, settings, files.is_mount, _data_directory(files, container.spec.image))
+    metadata_dir = settings.get("metadata.log.dir", "").strip() or log_dirs[0]
+    return BrokerData(files.real(metadata_dir), [files.real(each) for each in log_dirs])
 
 
 def _release_defaults(image_name: str, settings: Mapping[str, str]) -> dict[str, str]:

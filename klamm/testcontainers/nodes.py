@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary
 
-from klamm.control.errors import ClusterError
+from klamm.control.errors import ClusterError, ControlError
+from klamm.control.seed import NewTopic, Seed
 from klamm.kproto.errors import KafkaError
 from klamm.launch.plan import ClusterPlan, plan_cluster
 from klamm.launch.runner import NO_LIMIT_S
@@ -76,6 +77,16 @@ class _NodeThread(ClusterThread):
         assert self._loop is not None
         asyncio.run_coroutine_threadsafe(self._watch(on_end), self._loop)
 
+    async def create_topics(self, topics: list[NewTopic]) -> None:
+        """Create topics as the startup does, but for a caller in another event loop. Raises ControlError."""
+        from klamm.control.topic_data.seeding import create_seed
+
+        async def create() -> None:
+            await create_seed(Seed(topics=topics), self._controlled.new_call(NO_LIMIT_S))
+
+        assert self._loop is not None
+        await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(create(), self._loop))
+
     async def _watch(self, on_end: Callable[[str], None]) -> None:
         (node,) = self._runner.nodes
         while True:
@@ -91,8 +102,12 @@ class Node:
     cluster: ClusterThread
     log_dir: Path
 
-    def __init__(self, spec: ClusterSpec, environ: Mapping[str, str]) -> None:
+    def __init__(self, spec: ClusterSpec, environ: Mapping[str, str], running_brokers: int | None = None) -> None:
+        """With `running_brokers`, the startup leaves out the declared topics that need more brokers than that."""
         self.spec, self.environ = spec, environ
+        self._running_brokers = running_brokers
+        self.later_topics: list[NewTopic] = []
+        """The topics that the startup has left out, because the other brokers may be waiting for this one."""
         self.is_ready = self.has_served = False
         self.report = ""
         """The text of the node's latest report, if that had findings."""
@@ -117,6 +132,12 @@ class Node:
             (node,) = planned.nodes
             config = node.config()
             self.log_dir = Path(config.log_dirs[0]).resolve()
+            if planned.seed is not None and self._running_brokers is not None:
+                default = config.int("default.replication.factor")
+                topics = planned.seed.topics
+                self.later_topics = [each for each in topics if _replicas(each, default) > self._running_brokers]
+                now = [each for each in topics if each not in self.later_topics]
+                planned = planned._replace(seed=planned.seed._replace(topics=now))
             voters = self.environ.get(INITIAL_CONTROLLERS)
             if voters and not config.quorum_voters:
                 return planned._replace(nodes=[node._replace(initial_voters=voters)])
@@ -150,6 +171,14 @@ class Node:
         except ClusterError as error:
             raise Refused(str(error)) from None
         self.is_ready = True
+
+    async def create_later_topics(self) -> None:
+        """Create `later_topics` once enough brokers run. Raises Refused."""
+        assert self._starting is not None
+        try:
+            await self._starting.result().create_topics(self.later_topics)
+        except ControlError as error:
+            raise Refused(error.message) from None
 
     async def pause(self) -> None:
         """Freeze the node, as SIGSTOP freezes a process."""
@@ -202,6 +231,10 @@ class Node:
 
 
 # -- on the node's thread --
+
+
+def _replicas(topic: NewTopic, default: int) -> int:
+    return topic.replication_factor if topic.replication_factor > 0 else default
 
 
 def _has_served(context: NodeContext) -> bool:

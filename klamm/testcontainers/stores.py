@@ -18,13 +18,17 @@ from klamm.log.disk.disk import RealDisk
 from klamm.runtime.entropy import SystemEntropy
 
 
+def read_properties(log_dir: Path) -> meta_properties.MetaProperties | None:
+    """Return a log directory's identity, or None if it is not formatted."""
+    with contextlib.suppress(OSError, meta_properties.InvalidMetaProperties):  # the node reports it when it starts
+        return meta_properties.read(RealDisk(), str(log_dir / meta_properties.FILE))
+    return None
+
+
 def directory_id(log_dir: Path) -> str:
     """Return the id that a log directory got when it was formatted, or ""."""
-    with contextlib.suppress(OSError, meta_properties.InvalidMetaProperties):
-        meta = meta_properties.read(RealDisk(), str(log_dir / meta_properties.FILE))
-        if meta is not None and meta.directory_id:
-            return meta.directory_id.hex()
-    return ""
+    properties = read_properties(log_dir)
+    return properties.directory_id.hex() if properties and properties.directory_id else ""
 
 
 class Stores:
@@ -57,6 +61,9 @@ class Stores:
             if (store / "owners" / directory_id).is_symlink():
                 return store
         return None
+
+    def named(self, name: str) -> Path | None:
+        return next((store for store in self._folder.glob("*") if store.name == name), None)
 
     def new(self) -> Path:
         """Return the path for a new store."""

@@ -2,7 +2,7 @@
 
 A broker without others is a single node, like any other Kafka container. If others run or are about to start, they all
 get one controller (`zookeeper_controller.py`). A broker that was running alone restarts its node to join them, and
-keeps its topics (`zookeeper_data.py`).
+keeps its topics (`zookeeper_data.py`, `zookeeper_admission.py`).
 """
 
 from __future__ import annotations
@@ -22,11 +22,12 @@ from klamm.server.config.sources import profiles
 from klamm.server.config.values import split_list
 from klamm.testcontainers.container import CREATED, LOCAL_NAMES, PAUSED, Container
 from klamm.testcontainers.errors import Refused
-from klamm.testcontainers.kafka_settings import likely_log_dir, node_id_in, without_setting
+from klamm.testcontainers.kafka_settings import likely_data, node_id_in, without_setting
 from klamm.testcontainers.nodes import Node
-from klamm.testcontainers.stores import Stores
+from klamm.testcontainers.stores import Stores, directory_id
+from klamm.testcontainers.zookeeper_admission import admit, remove_previous_log, settle
 from klamm.testcontainers.zookeeper_controller import Controller
-from klamm.testcontainers.zookeeper_data import BrokerData, admit, choose_store, controller_directory, read_data
+from klamm.testcontainers.zookeeper_data import BrokerData, choose_store, stored_authors
 
 _CONNECT: Final = "zookeeper.connect"
 _FIRST_GENERATED_ID: Final = 1001
@@ -40,11 +41,15 @@ class _Broker:
 
     container: Container
     given_id: str
-    log_dir: Path
+    data: BrokerData
     node_id: str = ""
     controller: Controller | None = None
     is_joining: bool = False
     """Whether the broker has run alone, and has been told to join a controller."""
+
+    @property
+    def serves_alone(self) -> bool:
+        return self.controller is None and self.container.is_ready and bool(self.container.nodes)
 
 
 class ZooKeeperClusters:
@@ -53,23 +58,24 @@ class ZooKeeperClusters:
         self._stores = stores
         self._running: dict[Container, _Broker] = {}
 
-    async def place(self, container: Container, alone: Node, settings: Mapping[str, str]) -> Node:
-        """Return the node that a container must start now: `alone`, or a broker of a cluster. Raises Refused."""
+    async def start(self, container: Container, alone: Node, settings: Mapping[str, str]) -> Node:
+        """Start a container's node, and return it: `alone`, or a broker of a cluster. Raises Refused."""
+        data = _data_of(alone)
         container.zookeeper = _zookeeper_in(container, settings)
-        if not container.zookeeper:
-            return alone
-        container.lacked_zookeeper = container.find(container.zookeeper.partition(":")[0]) is None
-        log_dir = Path(split_list(str(alone.spec.settings["log.dirs"]))[0])
-        broker = _Broker(container, _given_id(settings), log_dir)
-        await self._await_controller(broker)
-        self._running[container] = broker
-        container.resources.push_async_callback(self._leave, broker)
         try:
-            if self._needs_controller(broker, alone):
-                return self._join(broker, alone)
+            settle(data)
+            if container.zookeeper:
+                container.lacked_zookeeper = container.find(container.zookeeper.partition(":")[0]) is None
+                broker = _Broker(container, _given_id(settings), data)
+                await self._await_controller(broker)
+                self._running[container] = broker
+                container.resources.push_async_callback(self._leave, broker)
+                if self._needs_controller(broker, alone):
+                    return await self._join(broker, alone)
+                broker.node_id = broker.given_id or "1"
         except START_ERRORS as error:
             raise Refused(f"the broker did not start: {error_text(error)}") from None
-        broker.node_id = broker.given_id or "1"
+        await container.start_node(alone)
         return alone
 
     def _peers(self, broker: _Broker) -> list[_Broker]:
@@ -96,7 +102,7 @@ class ZooKeeperClusters:
         while True:
             peers = self._peers(broker)
             for peer in peers:
-                if peer.node_id == broker.given_id != "":
+                if broker.given_id and peer.node_id == broker.given_id:
                     raise Refused(
                         f"{peer.container.name} has the same ZooKeeper and the same broker.id, {peer.node_id}"
                     )
@@ -106,82 +112,90 @@ class ZooKeeperClusters:
             for peer in waiting:
                 if peer.container.status == PAUSED:
                     raise Refused(f"the broker cannot form a cluster with {peer.container.name} while that is paused")
-                if peer.controller is None and peer.container.is_ready and peer.container.nodes and not peer.is_joining:
+                if peer.serves_alone and not peer.is_joining:
                     peer.is_joining = True
                     peer.container.background(self._restart_in_cluster(peer))
             await asyncio.sleep(_POLL_S)
 
     def _needs_controller(self, broker: _Broker, alone: Node) -> bool:
-        data = read_data(broker.log_dir)
-        if self._peers(broker):
-            return True
-        if data is not None and (data.has_followed_controller or self._stores.find(data.directory_id)):
+        has_followed_controller = bool(stored_authors(broker.data.path))
+        if self._peers(broker) or has_followed_controller:
             return True
         if not self._expected(broker):
             return False
-        # Only a node that is its own controller creates Bitnami's SCRAM users. It takes them along when it joins.
-        return data is not None or not _config(alone.spec, alone.environ, "1").scram_users
+        # Only a new node that is its own controller creates Bitnami's SCRAM users. It takes them along when it joins.
+        is_new = broker.data.properties is None
+        must_create_users = is_new and bool(_config(alone.spec, alone.environ, "1").scram_users)
+        return not must_create_users
 
     async def _restart_in_cluster(self, broker: _Broker) -> None:
         container = broker.container
         (alone,) = container.nodes
         container.log("klamm: another broker has the same ZooKeeper, so this one restarts to form a cluster with it")
         await container.stop_node(alone, is_clean=True)
-        await container.start_node(self._join(broker, alone))
+        await self._join(broker, alone)
 
-    def _join(self, broker: _Broker, alone: Node) -> Node:
-        """Add a broker to its peers' controller, or start one. Return the node that replaces `alone`."""
-        container = broker.container
-        data = read_data(broker.log_dir)
+    async def _join(self, broker: _Broker, alone: Node) -> Node:
+        """Start a broker of its peers' controller, or of a new one. Return the node that replaces `alone`."""
+        container, data = broker.container, broker.data
         peers = self._peers(broker)
         expected = self._expected(broker)
-        broker.node_id = broker.given_id or self._generated_id(broker, data)
+        broker.node_id = broker.given_id or self._generated_id(broker)
         spec = alone.spec._replace(profile=container.host.options.profile or profiles.KAFKA)
         environ = without_setting(alone.environ, _CONNECT)
         config = _config(spec, environ, broker.node_id)
 
         controller = peers[0].controller if peers else None
         if controller is None:
-            log_dirs = [broker.log_dir, *map(likely_log_dir, expected)]
-            controller = self._start_controller(log_dirs, config, environ["CLUSTER_ID"])
+            others = [likely_data(each) for each in expected]
+            for each in others:
+                settle(each)
+            controller = Controller(choose_store(self._stores, [data, *others]), environ["CLUSTER_ID"], config)
         broker.controller = controller
         controller.add(container)
         container.resources.enter_context(self._stores.holding(controller.store))
-        if data is not None:
-            admit(self._stores, controller.store, controller.cluster_id, data)
-        container.background(self._register_data(broker, controller))
+        controller.check_settings(container, config)
+        admit(data, config.node_id, controller.cluster_id, controller.read_log())
 
-        settings = controller.broker_settings(config, 1 + len(peers) + len(expected))
+        # Only Confluent's images keep Kafka's three replicas for internal topics. The others' settings files have one.
+        replicas = 1 + len(peers) + len(expected) if "confluentinc/" in container.spec.image else 1
+        settings = controller.broker_settings(config, replicas)
         spec = spec._replace(settings={**spec.settings, **settings, **_id_settings(broker.node_id)})
-        return Node(spec, environ | {"CLUSTER_ID": controller.cluster_id})
+        node = Node(spec, environ | {"CLUSTER_ID": controller.cluster_id}, running_brokers=1 + len(peers))
+        await container.start_node(node)
+        self._stores.add_owners(controller.store, {directory_id(data.path): data.path.resolve()})
+        remove_previous_log(data.path)
+        if node.later_topics:
+            names = ", ".join(each.name for each in node.later_topics)
+            container.log(f"klamm: these topics will be created when enough brokers run: {names}")
+            container.background(node.create_later_topics())
+        return node
 
-    def _generated_id(self, broker: _Broker, data: BrokerData | None) -> str:
+    def _generated_id(self, broker: _Broker) -> str:
         """Return the id in the broker's data, or else the first that no other broker has, even a stopped one."""
-        if data is not None:
-            return str(data.properties.node_id)
+        if own := broker.data.properties:
+            return str(own.node_id)
         taken = {each.node_id for each in self._peers(broker)}
         for each in self._containers.values():
-            if each.kind == "kafka" and (other := read_data(likely_log_dir(each))):
-                taken.add(str(other.properties.node_id))
+            if each.kind == "kafka" and (other := likely_data(each).properties):
+                taken.add(str(other.node_id))
         return next(each for each in map(str, itertools.count(_FIRST_GENERATED_ID)) if each not in taken)
 
-    def _start_controller(self, log_dirs: list[Path], first: BrokerConfig, new_cluster_id: str) -> Controller:
-        store = choose_store(self._stores, [data for data in map(read_data, log_dirs) if data is not None])
-        log_dir = controller_directory(store)
-        stored = read_data(log_dir)
-        return Controller(store, log_dir, new_cluster_id if stored is None else stored.properties.cluster_id, first)
-
-    async def _register_data(self, broker: _Broker, controller: Controller) -> None:
-        """Tie the store to the broker's log directory, as soon as the node has formatted that."""
-        while (data := read_data(broker.log_dir)) is None:
-            await asyncio.sleep(_POLL_S)
-        self._stores.add_owners(controller.store, {data.directory_id: data.path})
-
     async def _leave(self, broker: _Broker) -> None:
+        try:
+            settle(broker.data)
+        except OSError as error:  # the container must stop all the same, and its next startup tries again
+            broker.container.warn(f"cannot restore the metadata log: {error_text(error)}")
         if broker.controller is not None:
             with self._stores.holding(broker.controller.store):
                 await broker.controller.remove(broker.container)
         del self._running[broker.container]
+
+
+def _data_of(node: Node) -> BrokerData:
+    settings = node.spec.settings
+    log_dirs = [Path(each) for each in split_list(str(settings["log.dirs"]))]
+    return BrokerData(Path(str(settings.get("metadata.log.dir") or log_dirs[0])), log_dirs)
 
 
 def _zookeeper_in(container: Container, settings: Mapping[str, str]) -> str:

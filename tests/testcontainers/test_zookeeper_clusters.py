@@ -120,6 +120,52 @@ def test_a_broker_with_a_taken_id_or_other_records_is_refused(endpoint, tmp_path
     assert brokers.values(2) == [b"2"]
 
 
+def test_a_broker_needs_the_controllers_authorizer_and_is_warned_of_other_settings(endpoint, tmp_path):
+    brokers = Brokers(endpoint, tmp_path)
+    refused = brokers.create(2, AUTHORIZER_CLASS_NAME="kafka.security.authorizer.AclAuthorizer")
+    brokers.up(1)
+    assert "need the same authorizer.class.name" in why_it_fails(lambda: refused.start() or refused)
+    (third,) = brokers.up(3, NUM_PARTITIONS=7)
+    assert b"those of broker 1: num.partitions" in third.logs()
+
+
+@pytest.mark.soak("starts two more brokers")
+def test_a_broker_serves_groups_and_topics_before_the_next_one_starts(endpoint, tmp_path):
+    brokers = Brokers(endpoint, tmp_path, "wurstmeister/kafka")
+    second = brokers.create(2)
+    brokers.up(1, CREATE_TOPICS="both:2:2,orders:1:1")
+    assert deliver(brokers.client(1), b"tea") == 0
+    consumer = Consumer(brokers.client(1) | {"group.id": "g", "auto.offset.reset": "earliest"})
+    consumer.subscribe(["orders"])
+    assert consumer.poll(60).value() == b"tea"
+    consumer.close()
+    second.start()
+    admin = brokers.await_ids(1, [1, 2])
+    wait_until(lambda: "both" in admin.list_topics(timeout=60).topics, "the topic", timeout_s=60)
+
+
+@pytest.mark.soak("starts four more brokers")
+def test_killed_brokers_do_not_wait_for_their_old_sessions(endpoint, tmp_path):
+    brokers = Brokers(endpoint, tmp_path)
+    for container in brokers.up(1, 2, BROKER_SESSION_TIMEOUT_MS=3_600_000):
+        container.remove(force=True)
+    brokers.up(1, 2, BROKER_SESSION_TIMEOUT_MS=3_600_000)
+    brokers.await_ids(1, [1, 2])
+
+
+@pytest.mark.soak("starts endpoints of its own")
+def test_folders_that_were_used_under_another_socket_keep_their_topics(endpoint, tmp_path):
+    brokers = Brokers(endpoint, tmp_path)
+    down(brokers.up(1, 2))
+    with running() as other:
+        elsewhere = Brokers(other, tmp_path)
+        containers = elsewhere.up(1, 2)
+        assert deliver(elsewhere.client(1), b"tea") == 0
+        down(containers)
+    brokers.up(1, 2)
+    assert brokers.values(1) == [b"tea"]
+
+
 @pytest.mark.soak("starts three more brokers")
 def test_other_zookeepers_have_other_clusters_and_missing_ids_are_generated(endpoint, tmp_path):
     brokers = Brokers(endpoint, tmp_path)

@@ -80,8 +80,8 @@ def warning_for(name: str) -> str | None:
         return "can only be set dynamically"
     if name == "zookeeper.connect":
         return (
-            "was removed from Kafka and has no effect: brokers that share a ZooKeeper are separate clusters. "
-            "For one cluster, set process.roles and controller.quorum.voters"
+            "was removed from Kafka and has no effect: brokers that share a ZooKeeper are separate clusters, "
+            "except under `klamm testcontainers`. Elsewhere, set process.roles and controller.quorum.voters"
         )
     if name in REMOVED_KEYS or name.startswith(REMOVED_PREFIXES):
         return "was removed from Kafka and has no effect"
