@@ -155,7 +155,7 @@ def container_spec(body: Fields) -> ContainerSpec:
         has_stdin=body.get("OpenStdin", bool),
         network_mode=host.get("NetworkMode", str) or "bridge",
         aliases=_aliases(endpoints, host.get("NetworkMode", str)),
-        links=_links([host, *map(endpoints.child, endpoints.names)]),
+        links=links_in([host, *map(endpoints.child, endpoints.names)]),
         bindings=_bindings(host.child("PortBindings")),
         exposed=body.child("ExposedPorts").names,
         publishes_all=host.get("PublishAllPorts", bool),
@@ -175,7 +175,7 @@ def _aliases(endpoints: Fields, mode: str) -> dict[str, list[str]]:
     return aliases or {"bridge": []}
 
 
-def _links(sources: list[Fields]) -> dict[str, str]:
+def links_in(sources: list[Fields]) -> dict[str, str]:
     links = {}
     for source in sources:
         for link in source.words("Links"):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from klamm.http.message import Request, Response
 from klamm.testcontainers import descriptions, unused_fields
 from klamm.testcontainers.container import Container
-from klamm.testcontainers.docker_requests import Fields
+from klamm.testcontainers.docker_requests import Fields, links_in
 from klamm.testcontainers.errors import ApiError, Refused
 from klamm.testcontainers.filters import Filters
 from klamm.testcontainers.inventory import Inventory, new_id
@@ -49,6 +49,7 @@ def _change_connection(container: Container, network: Network, action: str, body
     if action == "connect":
         endpoint = body.child("EndpointConfig")
         container.connect(network, endpoint.words("Aliases"))
+        container.spec = container.spec._replace(links={**container.spec.links, **links_in([endpoint])})
         for name in unused_fields.of_endpoint(endpoint):
             container.warn(f"the option {name} has no effect")
     elif container.is_up:  # its open connections would go on working

@@ -315,3 +315,11 @@ def test_a_network_in_use_stays(endpoint):
         network.remove()
     container.stop()
     network.remove()
+
+
+def test_a_link_applies_when_a_container_is_connected_later(endpoint):
+    network = endpoint.docker.networks.create("linked")
+    endpoint.run("zookeeper", name="keeper", network="linked")
+    client = endpoint.run(command="sleep infinity")
+    network.connect(client, links=[("keeper", "alias")])
+    assert client.exec_run("nc -z alias 2181").exit_code == 0
