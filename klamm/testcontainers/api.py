@@ -120,8 +120,8 @@ class Api:
         name = request.parameters().get("name", "").lstrip("/")
         if reason := self._reason_to_skip(spec, kind):
             container = await self._inventory.create(name, spec, skipping.SKIPPED)
-            warnings = [skipping.warning(spec, reason)]
-            container.warn(warnings[0])
+            container.skip_warning = skipping.warning(spec, reason)
+            warnings = [container.skip_warning]
         elif kind is None:
             return await self._real_containers.create(self._images.engine_for(spec.image), request, spec)
         else:

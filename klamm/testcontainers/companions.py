@@ -150,6 +150,8 @@ def registry_problem(environ: Mapping[str, str]) -> str:
         name = variable.removeprefix(_REGISTRY)
         if name != variable and name not in _HONOURED and not _HARMLESS.fullmatch(name):
             return f"klamm's Schema Registry does not support {variable}"
+    if "https://" in environ.get(f"{_REGISTRY}LISTENERS", ""):
+        return f"klamm's Schema Registry supports no https in {_REGISTRY}LISTENERS"
     return ""
 
 
@@ -176,7 +178,7 @@ async def schema_registry(shell: Shell, words: list[str], streams: Streams) -> i
 
 def _listener_port(listener: str) -> int:
     if (match := re.fullmatch(r"http://.*:([^/]*)/?", listener.strip())) is None:
-        raise Refused(f"{_REGISTRY}LISTENERS can have only one http listener or a list of them, and no https")
+        raise Refused(f"{_REGISTRY}LISTENERS can have only one http listener or a list of them")
     return _port(f"the port in {_REGISTRY}LISTENERS", match[1])
 
 

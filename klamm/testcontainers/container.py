@@ -123,6 +123,8 @@ class Container:
         """The cluster id that a script has given to `kafka-storage format`."""
         self.is_initialized = False
         """Whether the scripts for the first startup have run."""
+        self.skip_warning = ""
+        """Why nothing runs for a skipped service."""
         self.zookeeper = ""
         """The ZooKeeper that the container's broker is configured to use."""
         self.lacked_zookeeper = False

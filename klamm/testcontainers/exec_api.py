@@ -43,9 +43,10 @@ class ExecApi:
     async def create(self, container: Container, request: Request) -> Response:
         body = Fields.parse(request.body)
         state = _Exec(new_id(), container.id, exec_spec(body))
-        if container.kind == SKIPPED:
+        if container.kind != SKIPPED:
+            _require_running(container)
+        elif not _is_hook(request, state.spec):
             raise Refused(f"klamm has skipped {container.name}, so no command can run in it")
-        _require_running(container)
         if state.spec.has_tty and state.spec.has_stdin:
             refuse_interactive_shell(state.spec.command)
         for name in unused_fields.of_exec(body):
@@ -70,7 +71,8 @@ class ExecApi:
         container = self._inventory.containers.get(state.container_id)
         if container is None:
             raise ApiError(404, f"No such container: {state.container_id}")
-        _require_running(container)
+        if container.kind != SKIPPED:  # a skipped service may have completed before its hook starts
+            _require_running(container)
         if Fields.parse(request.body).get("Detach", bool):
             self._begin(state, container, Streams(b"", _discard, _discard), None)
             return Response(200)
@@ -112,6 +114,9 @@ class ExecApi:
     async def _run(self, spec: ExecSpec, container: Container, streams: Streams, attached: Attached | None) -> int:
         if attached is not None:
             await attached.until_head_is_read()
+        if container.kind == SKIPPED:
+            streams.err(f"klamm has skipped {container.name}, so this command has not run\n".encode())
+            return 0
         shell = Shell(container, self._inventory.image_of(container).programs)
         shell.environ |= spec.environ
         shell.directory = spec.directory or shell.directory
@@ -123,6 +128,15 @@ class ExecApi:
             return CANNOT_RUN
         container.wake()
         return status
+
+
+def _is_hook(request: Request, spec: ExecSpec) -> bool:
+    """Return whether Compose runs a service's `post_start` or `pre_stop`.
+
+    `compose exec` differs: it attaches the input, even with -T, or nothing at all with -d.
+    """
+    is_from_compose = request.headers.get("user-agent", "").startswith("compose/")
+    return is_from_compose and spec.has_stderr and not spec.has_stdin
 
 
 def refuse_interactive_shell(command: Sequence[str]) -> None:

@@ -36,7 +36,12 @@ async def _run_command(container: Container, image: Image) -> int:
     write = container.output.write
     streams = Streams(container.stdin if has_input else b"", partial(write, STDOUT), partial(write, STDERR))
     shell = Shell(container, image.programs, is_main=True)
-    return await shell.run_process(lambda child: child.run(command_of(container.spec, image), streams))
+    try:
+        return await shell.run_process(lambda child: child.run(command_of(container.spec, image), streams))
+    except Refused as error:
+        if skipping.could_be_skipped(container):
+            raise Refused(f"{error}. {skipping.ADVICE}") from None
+        raise
 
 
 async def _check_health(container: Container, image: Image, health: Health) -> None:

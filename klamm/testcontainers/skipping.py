@@ -19,7 +19,7 @@ from klamm.testcontainers.container import Container
 from klamm.testcontainers.docker_requests import ContainerSpec, HealthCheck, repository_of
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.health import Probe
-from klamm.testcontainers.messages import COMPOSE_SERVICE
+from klamm.testcontainers.messages import COMPOSE_SERVICE, write_line
 from klamm.testcontainers.options import Options
 from klamm.testcontainers.output import now_s
 
@@ -30,10 +30,18 @@ _PROJECT: Final = "com.docker.compose.project"
 _NEVER_RUN: Final = HealthCheck([], interval_s=0, timeout_s=0, start_period_s=0, retries=1)
 """Gives a service a health status even if its file has no check, because others may wait for that of its image."""
 _POLL_S: Final = 0.5
-_OTHER_SERVERS: Final = re.compile(r"\b(connect-(distributed|standalone|mirror-maker)|kafka-mirror-maker)\b")
-"""The servers in Kafka's images that klamm lacks."""
+_OTHER_SERVERS: Final = re.compile(
+    r"""
+    (?: ^ | [;&|(] | (?<!\\)\n | (?<![\w.-]) (?:exec|nohup|env|then|else|do|(?:ba)?sh(?:\s+-\w+)*) \s )  # a command
+    \s* (?:\w+=\S*\s+)* (?:\S*/)?  # its variables and its folder
+    (connect-(?:distributed|standalone|mirror-maker)|kafka-mirror-maker) (?:\.sh)? (?![\w.-])
+    """,
+    re.VERBOSE,
+)
+"""A command that starts one of the servers in Kafka's images that klamm lacks. A topic may have such a name too."""
 _BROKER_IMAGE: Final = re.compile(r"(^|/|cp-[\w-]*)(kafka|redpanda)(-native)?(:[^/]*)?(@.*)?$|fast-data-dev")
-_BROKER_SERVICE: Final = re.compile(r"(kafka|redpanda)([-_]?(broker|server))?[-_]?[0-9]*")
+_BROKER_SERVICE: Final = re.compile(r"((kafka|redpanda)([-_]?(broker|server))?|broker)[-_]?[0-9]*")
+_BROKER_PORTS: Final = ("9092/tcp", "19092/tcp", "29092/tcp")
 _BROKER_COMMAND: Final = re.compile(
     r"kafka-server-start|redpanda start|start-kafka|(confluent|kafka)/docker/run|kafka/run\.sh"
 )
@@ -41,9 +49,17 @@ _BROKER_SETTINGS: Final = ("advertised.listeners", "advertised.host.name", "list
 
 
 def may_skip(spec: ContainerSpec, options: Options) -> bool:
-    """Return whether a container is a service to skip. `compose run` asks for its service's result, so it is not."""
-    is_service = COMPOSE_SERVICE in spec.labels and spec.labels.get("com.docker.compose.oneoff") != "True"
-    return options.skips_others and is_service
+    return options.skips_others and _is_service(spec)
+
+
+def _is_service(spec: ContainerSpec) -> bool:
+    """Return whether `compose up` has created a container. `compose run` asks for its service's result."""
+    return COMPOSE_SERVICE in spec.labels and spec.labels.get("com.docker.compose.oneoff") != "True"
+
+
+def could_be_skipped(container: Container) -> bool:
+    """Return whether `--skip-others` would have skipped one of klamm's containers."""
+    return _is_service(container.spec) and bool(missing_feature(container.spec, container.kind))
 
 
 def missing_feature(spec: ContainerSpec, kind: str) -> str:
@@ -53,7 +69,7 @@ def missing_feature(spec: ContainerSpec, kind: str) -> str:
     """
     server = _OTHER_SERVERS.search(spec.command_line)
     if kind == "kafka" and server and not _starts_broker(spec):
-        return f"klamm cannot run {server[0]}"
+        return f"klamm cannot run {server[1]}"
     if kind == "registry":
         return registry_problem(spec.environ)
     return ""
@@ -101,6 +117,11 @@ def require_kafka(skipped: Container, containers: Iterable[Container]) -> None:
 async def run(skipped: Container) -> int:
     """Be healthy, unless or until Compose needs the service to complete. A later `up` may add a service that does."""
     assert skipped.health is not None
+    # Compose shows the warning only when it creates the container, and `warn` would print it only once.
+    write_line(f"{skipped.spec.labels[COMPOSE_SERVICE]}: {skipped.skip_warning}")
+    skipped.log(f"klamm: {skipped.skip_warning}")
+    if not _must_complete(skipped):
+        skipped.log("klamm: this service stays up until it is stopped, or until another waits for it to complete")
     skipped.health.add(Probe(now_s(), now_s(), 0, "klamm has skipped this service"))
     skipped.announce(f"health_status: {skipped.health.status}")
     skipped.set_ready()
@@ -127,7 +148,7 @@ def _looks_like_broker(spec: ContainerSpec) -> bool:
     if has_brokers_variables or _starts_broker(spec) or _BROKER_SERVICE.fullmatch(spec.labels[COMPOSE_SERVICE]):
         return True
     has_own_command = bool(spec.command or spec.entry_point)  # such as a setup service with the broker's image
-    has_brokers_port = "9092/tcp" in spec.exposed and "kafka" in spec.image
+    has_brokers_port = any(port in spec.exposed for port in _BROKER_PORTS)
     return has_brokers_port or (not has_own_command and _BROKER_IMAGE.search(spec.image) is not None)
 
 

@@ -1,15 +1,19 @@
 """`--skip-others`, with the requests that Compose sends. compat/ runs the real Compose."""
 
+import json
 import socket
 
 import pytest
-from docker import errors
+from docker import DockerClient, errors
 
+from klamm.testcontainers.docker_requests import Fields, container_spec
+from klamm.testcontainers.skipping import missing_feature
 from tests.testcontainers.conftest import running
 from tests.testcontainers.test_containers import why_it_fails
 from tests.testcontainers.test_real_engine import engine  # noqa: F401
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix("the endpoint is a Unix socket")]
+REGISTRY = "confluentinc/cp-schema-registry"
 
 
 @pytest.fixture(scope="module")
@@ -59,6 +63,8 @@ def test_only_the_services_of_compose_up_are_skipped(endpoint, given):
         ("bus", {"image": "shop-bus", "environment": {"KAFKA_CFG_PROCESS_ROLES": "broker"}}, True),
         ("bus", {"image": "shop-bus", "command": "bin/kafka-server-start.sh x"}, True),
         ("kafka-1", {"image": "shop-kafka-1"}, True),
+        ("broker", {"image": "shop-broker"}, True),
+        ("bus", {"image": "shop-bus", "ports": {9092: 26139}}, True),
         ("init-kafka", {"image": "shop-init-kafka", "environment": {"KAFKA_BOOTSTRAP_SERVERS": "kafka:9092"}}, False),
         ("setup", {"image": "confluentinc/cp-enterprise-kafka:5", "command": "kafka-topics"}, False),
         ("ui", {"image": "provectuslabs/kafka-ui"}, False),
@@ -81,12 +87,48 @@ def test_a_projects_only_broker_is_not_skipped(endpoint, service, options, is_br
     ("options", "reason"),
     [
         ({"image": "apache/kafka", "command": "bin/connect-distributed.sh x"}, b"cannot run connect-distributed"),
-        ({"image": "confluentinc/cp-schema-registry", "environment": {"SCHEMA_REGISTRY_SSL_X": "1"}}, b"SSL_X"),
+        ({"image": REGISTRY, "environment": {"SCHEMA_REGISTRY_SSL_X": "1"}}, b"SSL_X"),
+        ({"image": "apache/kafka", "command": ["bash", "-c", "cd /; A=b exec connect-standalone x"]}, b"standalone"),
+        ({"image": REGISTRY, "environment": {"SCHEMA_REGISTRY_LISTENERS": "https://:8081"}}, b"no https"),
     ],
 )
 def test_a_server_that_klamm_lacks_is_skipped_in_a_known_image_too(endpoint, options, reason):
     container = endpoint.run(labels=labels("other"), **options)
     assert (container.health, reason in container.logs()) == ("healthy", True)
+
+
+@pytest.mark.parametrize("topic", ["connect-distributed-offsets", "connect-distributed", "\\\n connect-standalone"])
+def test_a_topic_with_the_name_of_a_server_does_not_skip_its_setup_service(topic):
+    body = {"Image": "apache/kafka", "Cmd": ["sh", "-c", f"kafka-topics.sh --create --topic {topic}"]}
+    assert missing_feature(container_spec(Fields.parse(json.dumps(body).encode())), "kafka") == ""
+
+
+def test_only_the_hooks_of_compose_succeed_in_a_skipped_service(endpoint):
+    compose = DockerClient(endpoint.address, user_agent="compose/v5.5.1")
+    db = compose.containers.get(endpoint.run("postgres", labels=labels("db")).id)
+    assert db.exec_run("false") == (0, f"klamm has skipped {db.name}, so this command has not run\n".encode())
+    with pytest.raises(errors.APIError, match="klamm has skipped"):
+        db.exec_run("true", stdin=True)
+    compose.close()
+
+
+@pytest.mark.soak("starts an endpoint of its own")
+def test_each_start_of_a_skipped_service_is_announced():
+    with running("--skip-others") as own:
+        db = own.run("postgres", labels=labels("db"))
+        db.restart()
+        assert b"stays up until it is stopped" in db.logs()
+        assert own.end().count("db: skipped, nothing runs") == 2
+
+
+@pytest.mark.soak("starts an endpoint of its own")
+def test_without_the_option_a_server_that_klamm_lacks_names_it():
+    with running() as own:
+        for options in (
+            {"command": "connect-distributed x"},
+            {"image": REGISTRY, "environment": {"SCHEMA_REGISTRY_SSL_X": "1"}},
+        ):
+            assert "--skip-others" in why_it_fails(lambda: own.run(labels=labels("other"), **options))  # noqa: B023
 
 
 def test_a_setup_service_that_klamm_cannot_run_still_fails(endpoint):
