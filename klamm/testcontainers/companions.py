@@ -26,6 +26,7 @@ from klamm.testcontainers.shell.utilities import forever
 from klamm.testcontainers.stores import directory_id
 
 _REGISTRY: Final = "SCHEMA_REGISTRY_"
+_ONLY_HTTP: Final = f"{_REGISTRY}LISTENERS can have only one http listener or a list of them, and no https"
 _LEVELS: Final = ("SCHEMA_COMPATIBILITY_LEVEL", "AVRO_COMPATIBILITY_LEVEL")
 _HONOURED: Final = ("LISTENERS", "PORT", "HOST_NAME", "KAFKASTORE_BOOTSTRAP_SERVERS", "KAFKASTORE_TOPIC", *_LEVELS)
 _HARMLESS: Final = re.compile(
@@ -151,7 +152,7 @@ def registry_problem(environ: Mapping[str, str]) -> str:
         if name != variable and name not in _HONOURED and not _HARMLESS.fullmatch(name):
             return f"klamm's Schema Registry does not support {variable}"
     if "https://" in environ.get(f"{_REGISTRY}LISTENERS", ""):
-        return f"klamm's Schema Registry supports no https in {_REGISTRY}LISTENERS"
+        return _ONLY_HTTP
     return ""
 
 
@@ -178,7 +179,7 @@ async def schema_registry(shell: Shell, words: list[str], streams: Streams) -> i
 
 def _listener_port(listener: str) -> int:
     if (match := re.fullmatch(r"http://.*:([^/]*)/?", listener.strip())) is None:
-        raise Refused(f"{_REGISTRY}LISTENERS can have only one http listener or a list of them")
+        raise Refused(_ONLY_HTTP)
     return _port(f"the port in {_REGISTRY}LISTENERS", match[1])
 
 
