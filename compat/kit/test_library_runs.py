@@ -19,7 +19,7 @@ from klamm.testing import Cluster
 
 _SETTINGS = {
     "klamm.lenient": "false",
-    "group.initial.rebalance.delay.ms": "0",
+    "group.initial.rebalance.delay.ms": "500",  # kafka-python 3.0 has a race if a group forms at once
     "group.consumer.min.heartbeat.interval.ms": "100",
     "group.consumer.heartbeat.interval.ms": "100",
 }
@@ -73,7 +73,8 @@ def test_the_libraries_work_and_leave_nothing_behind(
     report = _predicted(*clients, "kafka-go")
     library_runs.add_to(report, wanted, lambda what: None)
     cells = _cells(report)
-    assert {cell for (client, _), cell in cells.items() if client != "kafka-go"} == {("works", "ran")}
+    ran = {cell for (client, _), cell in cells.items() if client != "kafka-go"}
+    assert ran == {("works", "ran")}, report["clients"]
     assert cells["kafka-go", "produce"] == ("works", "predicted")
     assert (cluster.topics(), report["broken"]) == ([], {})
 
