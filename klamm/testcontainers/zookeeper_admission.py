@@ -31,6 +31,7 @@ _OTHER_DATA: Final = (
 
 def admit(data: BrokerData, node_id: int, cluster_id: str, controllers_log: MetadataLog) -> None:
     """Prepare a broker's folder for a controller. Raises Refused, and changes nothing, if data could be lost."""
+    data.path.mkdir(parents=True, exist_ok=True)
     with contextlib.ExitStack() as stack:
         try:
             stack.callback(RealDisk().lock(str(data.path / LOCK)).release)

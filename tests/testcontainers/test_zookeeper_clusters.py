@@ -73,7 +73,8 @@ def down(containers):
 
 def test_any_broker_can_stop_and_any_can_start_without_the_others(endpoint, tmp_path):
     brokers = Brokers(endpoint, tmp_path)
-    first, second = brokers.up(1, 2, NUM_PARTITIONS=5)
+    missing_folder = {"LOG_DIRS": "/var/lib/kafka/data/new/logs"}
+    first, second = brokers.up(1, 2, NUM_PARTITIONS=5, **missing_folder)
     admin = brokers.await_ids(1, [1, 2])
     for created in admin.create_topics([NewTopic("orders", 1, replica_assignment=[[1, 2]]), NewTopic("b")]).values():
         created.result()
@@ -84,9 +85,9 @@ def test_any_broker_can_stop_and_any_can_start_without_the_others(endpoint, tmp_
     first.start()
     brokers.await_ids(2, [1, 2])
     down([first, second])
-    brokers.up(2)
+    brokers.up(2, **missing_folder)
     assert brokers.values(2) == [b"tea", b"cake"]
-    brokers.up(1)
+    brokers.up(1, **missing_folder)
     brokers.await_ids(2, [1, 2])
 
 
