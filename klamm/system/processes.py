@@ -60,6 +60,17 @@ def interrupt_once_on_stop() -> None:
         signal.signal(number, interrupt)
 
 
+def collect_stop_signals() -> list[int]:
+    """Return a list to which Ctrl-C and each stop signal is added from now on.
+
+    This is safer than KeyboardInterrupt, which is lost if it is raised in a finalizer.
+    """
+    received: list[int] = []
+    for number in (signal.SIGINT, *SYSTEM.STOP_SIGNALS):
+        signal.signal(number, lambda number, _: received.append(number))
+    return received
+
+
 def on_user_signal(callback: Callable[[], object]) -> None:
     """Call `callback` on the running event loop when another process calls `SYSTEM.send_user_signal`."""
     SYSTEM.on_user_signal(asyncio.get_running_loop(), callback)

@@ -6,7 +6,6 @@ klamm needs no ZooKeeper, but pre-KRaft startup scripts start one and wait for i
 from __future__ import annotations
 
 import contextlib
-import signal
 import socket
 import sys
 import threading
@@ -21,6 +20,7 @@ _SIGNAL_S: Final = 0.2
 def run(name: str, arguments: Sequence[str]) -> int:
     from klamm.launch.settings_sources import read_properties
     from klamm.server.config.values import ConfigError
+    from klamm.system.processes import collect_stop_signals
 
     if len(arguments) != 1 or arguments[0].startswith("-"):
         print(f"USAGE: {name} zookeeper.properties", file=sys.stderr)
@@ -30,7 +30,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
         text = settings.get("clientPort", str(DEFAULT_PORT))
         if not text.isdecimal() or int(text) > 65535:
             raise ValueError(f"clientPort must be a port, not {text!r}")
-        stop_signals = _collect_stop_signals()
+        stop_signals = collect_stop_signals()
         listener = _listen(settings.get("clientPortAddress", ""), int(text))
     except (ConfigError, ValueError, OSError) as error:
         print(f"{name}: {error}", file=sys.stderr)
@@ -43,16 +43,6 @@ def run(name: str, arguments: Sequence[str]) -> int:
                 connection, _ = listener.accept()
                 threading.Thread(target=_respond, args=(connection,), daemon=True).start()
     return 0
-
-
-def _collect_stop_signals() -> list[int]:
-    """Return a list to which each stop signal is added. A KeyboardInterrupt is lost if it is raised in a finalizer."""
-    from klamm.system.calls import SYSTEM
-
-    received: list[int] = []
-    for number in (signal.SIGINT, *SYSTEM.STOP_SIGNALS):
-        signal.signal(number, lambda number, _: received.append(number))
-    return received
 
 
 def _listen(host: str, port: int) -> socket.socket:
