@@ -145,7 +145,11 @@ def _must_complete(skipped: Container) -> bool:
 
 def _looks_like_broker(spec: ContainerSpec) -> bool:
     has_brokers_variables = "ADV_HOST" in spec.environ or not spec.settings.keys().isdisjoint(_BROKER_SETTINGS)
-    if has_brokers_variables or _starts_broker(spec) or _BROKER_SERVICE.fullmatch(spec.labels[COMPOSE_SERVICE]):
+    if has_brokers_variables or _BROKER_SERVICE.fullmatch(spec.labels[COMPOSE_SERVICE]):
+        return True
+    # All of Confluent's images have the broker's start script, also those of clients such as Connect.
+    is_client = any(name.endswith("_BOOTSTRAP_SERVERS") for name in spec.environ)
+    if _starts_broker(spec) and not is_client:
         return True
     has_own_command = bool(spec.command or spec.entry_point)  # such as a setup service with the broker's image
     has_brokers_port = any(port in spec.exposed for port in _BROKER_PORTS)

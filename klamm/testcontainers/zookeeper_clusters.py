@@ -68,6 +68,7 @@ class ZooKeeperClusters:
                 container.lacked_zookeeper = container.find(container.zookeeper.partition(":")[0]) is None
                 broker = _Broker(container, _given_id(settings), data)
                 await self._await_controller(broker)
+                self._warn_of_other_clusters(broker)
                 self._running[container] = broker
                 container.resources.push_async_callback(self._leave, broker)
                 if self._needs_controller(broker, alone):
@@ -81,6 +82,16 @@ class ZooKeeperClusters:
     def _peers(self, broker: _Broker) -> list[_Broker]:
         """Return the other running brokers of the same ZooKeeper."""
         return [each for each in self._running.values() if _is_peer(broker, each.container, each.container.zookeeper)]
+
+    def _warn_of_other_clusters(self, broker: _Broker) -> None:
+        """Name the brokers nearby that have another ZooKeeper. Unlike Kafka, klamm starts with a mistyped address."""
+        own, peers = broker.container, self._peers(broker)
+        for other, each in self._running.items():
+            if each not in peers and not own.networks.keys().isdisjoint(other.networks):
+                own.warn(
+                    f"{own.name} and {other.name} are separate clusters, because their ZooKeepers differ: "
+                    f"{own.zookeeper} and {other.zookeeper}"
+                )
 
     def _expected(self, broker: _Broker) -> list[Container]:
         """Return the brokers of the same ZooKeeper that have yet to start, as far as their variables show.
@@ -208,16 +219,21 @@ def _zookeeper_in(container: Container, settings: Mapping[str, str]) -> str:
 def _is_peer(broker: _Broker, other: Container, zookeeper: str) -> bool:
     own = broker.container
     shares_network = not own.networks.keys().isdisjoint(other.networks)
-    return other is not own and shares_network and not _servers(own.zookeeper).isdisjoint(_servers(zookeeper))
+    shares_server = not _servers(own, own.zookeeper).isdisjoint(_servers(own, zookeeper))
+    return other is not own and shares_network and shares_server
 
 
-def _servers(address: str) -> set[tuple[str, str, str]]:
-    """Return the host, port and path of each server in an address such as `zk1:2181,zk2/kafka`."""
+def _servers(client: Container, address: str) -> set[tuple[str, str, str]]:
+    """Return the host, port and path of each server in an address such as `zk1:2181,zk2/kafka`.
+
+    A container has several host names, so each is replaced with the container's own name.
+    """
     servers, _, path = address.partition("/")
     found = set()
     for server in filter(None, split_list(servers)):
         host, _, port = server.lower().partition(":")
-        found.add((host, port or "2181", path))
+        container = client.find(host)
+        found.add((container.name if container else host, port or "2181", path.strip("/")))
     return found
 
 

@@ -158,4 +158,5 @@ def _fence_earlier_brokers(context: NodeContext, earlier_offset: int) -> Work[No
 
 
 def _is_for_controller(name: str) -> bool:
-    return broker_key(name) is not None and not name.startswith(_ONLY_FOR_BROKERS)
+    is_known = broker_key(name) is not None or name in (SUPER_USERS, OPEN_BY_DEFAULT)  # these are the authorizer's own
+    return is_known and not name.startswith(_ONLY_FOR_BROKERS)

@@ -68,6 +68,15 @@ def test_only_the_services_of_compose_up_are_skipped(endpoint, given):
         ("init-kafka", {"image": "shop-init-kafka", "environment": {"KAFKA_BOOTSTRAP_SERVERS": "kafka:9092"}}, False),
         ("setup", {"image": "confluentinc/cp-enterprise-kafka:5", "command": "kafka-topics"}, False),
         ("ui", {"image": "provectuslabs/kafka-ui"}, False),
+        (
+            "connect",
+            {
+                "image": "confluentinc/cp-kafka-connect",
+                "command": "/etc/confluent/docker/run",
+                "environment": {"CONNECT_BOOTSTRAP_SERVERS": "kafka:9092"},
+            },
+            False,
+        ),
     ],
 )
 def test_a_projects_only_broker_is_not_skipped(endpoint, service, options, is_broker):

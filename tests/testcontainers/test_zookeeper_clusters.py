@@ -130,6 +130,27 @@ def test_a_broker_needs_the_controllers_authorizer_and_is_warned_of_other_settin
     assert b"those of broker 1: num.partitions" in third.logs()
 
 
+def test_the_controller_allows_everyone_if_the_brokers_do(endpoint, tmp_path):
+    brokers = Brokers(endpoint, tmp_path)
+    authorizer = "kafka.security.authorizer.AclAuthorizer"
+    brokers.up(1, 2, AUTHORIZER_CLASS_NAME=authorizer, ALLOW_EVERYONE_IF_NO_ACL_FOUND="true")
+    admin = brokers.await_ids(1, [1, 2])
+    admin.create_topics([NewTopic("orders", 1, 2)])["orders"].result()
+    wait_until(lambda: "orders" in admin.list_topics(timeout=60).topics, "the topic", timeout_s=60)
+
+
+def test_each_name_of_a_zookeeper_leads_to_its_cluster_and_another_address_is_named(endpoint, tmp_path):
+    brokers = Brokers(endpoint, tmp_path)
+    name = f"{brokers.network}-zk"
+    endpoint.docker.containers.run("zookeeper", name=name, hostname="zk", network=brokers.network, detach=True)
+    brokers.up(1, ZOOKEEPER_CONNECT="zk:2181")
+    (second,) = brokers.up(2, ZOOKEEPER_CONNECT=f"{name}:2181/")
+    brokers.await_ids(1, [1, 2])
+    (third,) = brokers.up(3, ZOOKEEPER_CONNECT="zk:2999")
+    assert b"ZooKeepers differ: zk:2999 and zk:2181" in third.logs()
+    assert b"ZooKeepers differ" not in second.logs()
+
+
 @pytest.mark.soak("starts two more brokers")
 def test_a_broker_serves_groups_and_topics_before_the_next_one_starts(endpoint, tmp_path):
     brokers = Brokers(endpoint, tmp_path, "wurstmeister/kafka")
