@@ -49,16 +49,16 @@ the peer.
 
 | Work | Peer | klamm | The peer | Ratio |
 | --- | --- | ---: | ---: | ---: |
-| compaction of 1,000,000 records | Kafka | 1.94 s | 2.12 s | 0.91 |
-| compaction of 400,000 records with zstd | Kafka | 1.58 s | 1.30 s | 1.22 |
-| librdkafka follows 1,000 mostly idle partitions | Kafka | 1.39 s | 1.90 s | 0.73 |
-| `cluster.produce`, 100,000 records | confluent-kafka | 2.63 s | 1.48 s | 1.78 |
-| `cluster.records`, 100,000 records | confluent-kafka | 0.36 s | 0.35 s | 1.02 |
-| `cluster.records(where=...)`, 100,000 records | confluent-kafka | 1.15 s | 1.13 s | 1.02 |
-| `consume`, 200,000 records | kcat | 1.15 s | 0.58 s | 1.98 |
-| filter by a word, 200,000 records | kcat | 1.19 s | 0.55 s | 2.18 |
-| filter by a field, 200,000 records | kcat | 2.98 s | 1.84 s | 1.62 |
-| `copy`, 200,000 records | kcat | 3.04 s | 0.85 s | 3.58 |
+| compaction of 1,000,000 records | Kafka | 1.83 s | 2.30 s | 0.80 |
+| compaction of 400,000 records with zstd | Kafka | 1.04 s | 1.10 s | 0.94 |
+| librdkafka follows 1,000 mostly idle partitions | Kafka | 1.77 s | 2.02 s | 0.88 |
+| `cluster.produce`, 100,000 records | confluent-kafka | 2.72 s | 1.54 s | 1.77 |
+| `cluster.records`, 100,000 records | confluent-kafka | 0.46 s | 0.36 s | 1.29 |
+| `cluster.records(where=...)`, 100,000 records | confluent-kafka | 0.88 s | 0.85 s | 1.03 |
+| `consume`, 200,000 records | kcat | 1.19 s | 0.52 s | 2.26 |
+| filter by a word, 200,000 records | kcat | 0.98 s | 0.56 s | 1.77 |
+| filter by a field, 200,000 records | kcat | 2.06 s | 1.44 s | 1.43 |
+| `copy`, 200,000 records | kcat | 2.49 s | 0.77 s | 3.25 |
 
 Each record has a key and about 100 bytes of JSON. A figure is the median of three alternating rounds, after a warm-up
 round. Kafka gets two more warm-up rounds, and its JIT compiler is not counted.
