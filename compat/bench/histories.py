@@ -54,11 +54,17 @@ def prepare(bootstrap: str) -> None:
 def use(bootstrap: str) -> None:
     """Return once the group has its offsets, a transaction has committed, and a read has returned records."""
     with Connection(bootstrap) as connection:
-        fetched = connection.coordinated(OF_GROUP, NAME, OffsetFetchRequest, 7, group_id=NAME, topics=None)
-        assert [row.committed_offset for row in fetched.topics[0].partitions] == [_OFFSET] * _PARTITIONS
+        # Just after it has loaded a long log, Kafka's coordinator can report no offsets and no error.
+        offsets = wait_until(lambda: _committed_offsets(connection), "the group's offsets", timeout_s=TIMEOUT_S)
+        assert offsets == [_OFFSET] * _PARTITIONS
         wait_until(lambda: not connection.fetch(NAME, 0, 0, max_bytes=1).error_code, "a leader")
         _run_transactions(bootstrap, 1)
         wait_until(lambda: connection.fetch(NAME, 0, 0, COMMITTED, max_bytes=1).records, "a record")
+
+
+def _committed_offsets(connection: Connection) -> list[int]:
+    fetched = connection.coordinated(OF_GROUP, NAME, OffsetFetchRequest, 7, group_id=NAME, topics=None)
+    return [row.committed_offset for topic in fetched.topics for row in topic.partitions]
 
 
 def _commit_offsets(bootstrap: str, count: int) -> None:
