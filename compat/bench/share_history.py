@@ -23,6 +23,11 @@ _RECORDS_PER_BATCH: Final = 100
 """The records that each partition delivers at once. It is within the limit of records in flight."""
 _MEMBER_ID: Final = uuid_text(b"m" * 16)
 _ACCEPT: Final = 1
+_GROUP_SETTINGS: Final = {
+    "share.auto.offset.reset": "earliest",
+    # Kafka's default. Unless it is set, klamm delays each heartbeat response for up to 5 s, and the member waits.
+    "share.heartbeat.interval.ms": "5000",
+}
 
 
 class _Consumer:
@@ -117,7 +122,7 @@ class _Consumer:
 def acknowledge_records(bootstrap: str, count: int) -> None:
     """Create the topic and the group, and acknowledge about `count` records, but at least one in each partition."""
     create_topic(bootstrap, NAME, PARTITIONS)
-    alter(bootstrap, NAME, {"share.auto.offset.reset": "earliest"}, GROUP)
+    alter(bootstrap, NAME, _GROUP_SETTINGS, GROUP)
     with Connection(bootstrap) as connection:
         consumer = _Consumer(connection)
         remaining = max(count // PARTITIONS, 1)
