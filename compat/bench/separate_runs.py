@@ -13,7 +13,7 @@ RESTARTS: Final = ROOT / "docs" / "internals" / "restarts.json"
 
 _RESTART_METHOD: Final = """\
 ```bash
-python -m compat.bench.restarts --scale 1 10
+python -m compat.bench.restarts --scale 1 3
 ```
 
 The benchmark writes a history to one broker with the default profile, lets it idle, and kills it with SIGKILL. It then
@@ -24,8 +24,9 @@ on how much was written since the last compaction or snapshot, so a longer histo
 separate run, whose times are not comparable with those above.
 
 Offsets are committed 20 at a time, and the time to write them includes their compaction. Each transaction writes one
-record, and the batches come from an idempotent producer. Topics are created and deleted 100 at a time. A restart begins
-with a new process on both sides. Kafka's writes are left out, because its JVM is not warm."""
+record, and the batches come from an idempotent producer. Topics are created and deleted 100 at a time. Each request of
+the share group acknowledges one record in each of 20 partitions. A restart begins with a new process on both sides.
+Kafka's writes are left out, because its JVM is not warm."""
 _CONTAINERS: Final = """\
 ## Testcontainers
 
