@@ -1,6 +1,6 @@
 """Measures the CPU time of a restart after a long history, on klamm and on Kafka. Linux only.
 
-python -m compat.bench.restarts --before ../klamm-0.3 --scale 1 10
+python -m compat.bench.restarts --before ../klamm-0.3 --scale 1 3
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ _MEMBER_ID: Final = uuid_text(b"m" * 16)
 _ACCEPT: Final = 1
 _GROUP_SETTINGS: Final = {
     "share.auto.offset.reset": "earliest",
-    # Kafka's default. Unless it is set, klamm delays each heartbeat response for up to 5 s, and the member waits.
+    # Setting the interval, even to Kafka's default, stops klamm from delaying each heartbeat response for up to 5 s.
     "share.heartbeat.interval.ms": "5000",
 }
 
