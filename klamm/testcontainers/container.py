@@ -288,7 +288,7 @@ class Container:
             if self.is_up:
                 raise ApiError(304, "the container is already running")
             try:
-                self.ports.publish(ports)
+                self.ports.publish(ports, self.warn)
             except OSError as error:
                 self.ports.close()
                 fixed = ", ".join(str(each) for numbers in ports.values() for each in numbers if each)

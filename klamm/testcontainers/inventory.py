@@ -220,6 +220,7 @@ class Inventory:
         if self.containers.pop(container.id, None) is None:
             return
         container.is_removed = True
+        container.ports.release()
         container.output.end()
         shutil.rmtree(container.folder, ignore_errors=True)
         for volume in container.volumes.values():

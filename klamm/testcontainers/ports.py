@@ -8,6 +8,7 @@ import socket
 import threading
 from collections.abc import Callable, Mapping, Sequence
 
+from klamm.launch.ports import Ports as Reservations
 from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.system.port_map import look_up
 from klamm.system.tcp import BACKLOG, bind_loopback, port_of
@@ -41,6 +42,9 @@ class Ports:
         self._lock = threading.Lock()
         self._sockets: dict[int, list[socket.socket]] = {}
         self._unused: list[socket.socket] = []
+        self._reservations = Reservations(is_for_test=True)
+        self._random: dict[int, int] = {}
+        """The random ports on this machine, by the container's port."""
         self.published: dict[int, list[int]] = {}
         """The ports on this machine, by the container's port. A stopped container remembers them."""
         self.advertises_machine = False
@@ -48,19 +52,46 @@ class Ports:
         self.used: set[int] = set()
         """The container's ports on which a node or a service listens."""
 
-    def publish(self, wanted: Mapping[int, Sequence[int]]) -> None:
-        """Open the ports on this machine for each of the container's ports. 0 is any free port. Raises OSError."""
-        earlier, self.published = self.published, {}
+    def publish(self, wanted: Mapping[int, Sequence[int]], warn: Callable[[str], None]) -> None:
+        """Open the ports on this machine for each of the container's ports. Raises OSError.
+
+        0 stands for a random port, and may occur once for each of the container's ports.
+        """
+
+        def on_in_use(number: int) -> None:
+            warn(f"another program has [::1]:{number}, and clients of localhost may reach it: use 127.0.0.1:{number}")
+
+        self.published = {}
         for port, numbers in wanted.items():
             self.published[port] = []
-            for index, number in enumerate(numbers):
-                try:
-                    # A start script advertises the port of the first start, so try to keep it.
-                    sockets = _listening(number or earlier[port][index])
-                except (LookupError, OSError):
-                    sockets = _listening(number)
+            for number in numbers:
+                sockets = _listening(number, on_in_use) if number else self._listening_at_random(port, warn, on_in_use)
                 self._sockets.setdefault(port, []).extend(sockets)
                 self.published[port].append(port_of(sockets[0]))
+
+    def _listening_at_random(
+        self, port: int, warn: Callable[[str], None], on_in_use: Callable[[int], None]
+    ) -> list[socket.socket]:
+        """Listen on a random port. After a restart it is the same one, because a start script may still advertise it.
+
+        On Linux, the port stays reserved while the container is stopped, or another process could get it by chance.
+        """
+        earlier = self._random.get(port)
+        if earlier is not None:
+            try:
+                return _listening(earlier, on_in_use)
+            except OSError as error:
+                reason = error.strerror
+        number = self._reservations.take(DEFAULT_HOST)
+        self._reservations.nodes_listen()  # on other systems, the reservation would block the listener
+        sockets = _listening(number, on_in_use)
+        self._random[port] = number
+        if earlier is not None:
+            warn(
+                f"the container's port {port} has moved from {earlier} to {number} ({reason}). "
+                "If its start script advertises the old port, create the container again"
+            )
+        return sockets
 
     def sockets(self, port: int) -> tuple[int, list[socket.socket]]:
         with self._lock:
@@ -113,6 +144,7 @@ class Ports:
             asyncio.get_running_loop().call_later(_REJECT_S, connection.close)
 
     def close(self) -> None:
+        """Stop listening. The reservations last until `release`."""
         for listening in self._unused:
             asyncio.get_running_loop().remove_reader(listening)
         with self._lock:
@@ -121,9 +153,12 @@ class Ports:
                     listening.close()
             self._sockets, self._unused, self.used = {}, [], set()
 
+    def release(self) -> None:
+        self._reservations.release()
 
-def _listening(port: int) -> list[socket.socket]:
-    sockets = bind_loopback(port, is_shared=False)
+
+def _listening(port: int, on_in_use: Callable[[int], None] | None = None) -> list[socket.socket]:
+    sockets = bind_loopback(port, is_shared=False, on_in_use=on_in_use)
     try:
         for each in sockets:
             each.setblocking(False)

@@ -80,4 +80,5 @@ def shared():
 def endpoint(shared):
     yield shared
     for container in shared.docker.containers.list(all=True):
+        print(container.name, container.ports, container.logs().decode(errors="replace"))  # shown if the test fails
         container.remove(force=True)

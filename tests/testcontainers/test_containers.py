@@ -3,6 +3,7 @@
 import json
 import socket
 import ssl
+import sys
 import urllib.request
 
 import pytest
@@ -10,10 +11,12 @@ from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, ConfigResource
 from docker import errors
 
+from compat.harness.ports import free_port
 from compat.harness.waiting import wait_until
 from klamm.client.wire_client import WireClient
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.presets.certificates import certificates
+from tests.system.test_tcp import needs_ipv6
 from tests.testcontainers.conftest import copy, port_of
 
 pytestmark = pytest.mark.slow
@@ -153,6 +156,52 @@ def test_records_survive_a_stop_a_kill_and_a_restart(endpoint):
     container.restart()
     wait_for_log(container, count=4)
     assert values(container, 2) == [b"0", b"1"]
+
+
+def can_bind(port):
+    with socket.socket() as other:
+        try:
+            other.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="not applicable: ports are reserved only on Linux")
+def test_a_stopped_container_reserves_its_port_until_it_is_removed(endpoint):
+    released = []
+    for _ in range(3):  # another process can get a port as soon as it is released
+        container = endpoint.run(command="sleep infinity", ports={9092: None})
+        port = port_of(container)
+        container.kill()
+        container.wait()
+        assert not can_bind(port)
+        container.remove()
+        released.append(can_bind(port))
+    assert any(released)
+
+
+@needs_ipv6
+def test_a_container_warns_if_another_program_has_its_port_on_ipv6(endpoint):
+    port = free_port()
+    with socket.create_server(("::1", port), family=socket.AF_INET6):
+        container = endpoint.run(command="sleep infinity", ports={9092: port})
+    assert f"another program has [::1]:{port}" in container.logs().decode()
+
+
+def test_a_container_that_has_lost_its_port_says_so(endpoint):
+    container = endpoint.run(command="sleep infinity", ports={9092: None})
+    first = port_of(container)
+    container.kill()
+    container.wait()
+    endpoint.run(command="sleep infinity", ports={9092: first})
+    container.start()
+    second = port_of(container)
+    container.restart()
+    assert first != second == port_of(container)
+    (warning,) = container.logs().decode().splitlines()
+    assert f"port 9092 has moved from {first} to {second}" in warning
+    assert "in use" in warning
 
 
 def test_a_paused_broker_does_not_respond(endpoint):
