@@ -17,6 +17,7 @@ from kafka import KafkaConsumer
 from compat.harness.waiting import wait_until
 from klamm.cli.main import main
 from klamm.control.declarations import CONTROLS, FaultAction, RuleKeys
+from klamm.control.disruptions import groups
 from klamm.control.names import misspelling_of
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
 from klamm.testing import Cluster, ControlError, KlammWarning
@@ -234,6 +235,16 @@ def test_a_correct_check_for_absence_gets_no_warning(cluster):
 )  # fmt: skip
 def test_names_that_differ_on_purpose_are_no_misspellings(name, known, is_typo):
     assert misspelling_of(name, [known]) == (known if is_typo else None)
+
+
+def test_a_group_whose_first_event_arrives_during_the_call_is_no_misspelling(cluster, monkeypatch):
+    read = groups.group_events
+
+    async def read_too_early(controlled, group_id):
+        return await read(controlled, None) if group_id is None else []
+
+    monkeypatch.setattr(groups, "group_events", read_too_early)
+    assert cluster.events("billing") == []  # a warning is an error in this file
 
 
 def test_a_warning_reaches_every_kind_of_caller(cluster, capsys):

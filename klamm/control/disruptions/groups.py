@@ -56,6 +56,8 @@ async def events(call: ControlCall, *, group: str | None, unasked_since: float |
     rows = await group_events(call.cluster, group)
     if group is not None and not rows:
         known = {row["group"] for row in await group_events(call.cluster, None)}
+        if group in known:  # its first event has arrived between the two reads
+            return rows
         matching = (name for name in sorted(known) if fnmatchcase(name, group))  # `requests` takes patterns
         if meant := misspelling_of(group, known) or next(matching, None):
             call.warnings.append(f"events: group {group} has no events; did you mean {meant}?")
