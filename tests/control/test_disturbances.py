@@ -216,6 +216,18 @@ def test_a_node_that_returns_alone_is_not_believed(do):
         assert values(cluster, "dlq") == [b"bad"]
 
 
+def test_recover_does_not_warn_of_a_missing_majority_if_it_restores_it():
+    with Cluster(brokers=3) as cluster:
+        cluster.node(1, "isolate")
+        cluster.create_topic("missed", replication_factor=2)
+        for node_id in (2, 3):
+            cluster.node(node_id, "isolate", failover=False)
+        with pytest.warns(KlammWarning, match="cannot catch up"):
+            cluster.node(1, "rejoin")
+        assert cluster.recover(timeout=60)["nodes"] == [1, 2, 3]  # a warning is an error in this file
+        assert cluster.node(1, "rejoin")["state"] == "running"
+
+
 def test_an_isolated_registry_refuses_other_nodes():
     def ask(headers):
         return urllib.request.urlopen(urllib.request.Request(f"{url}/subjects", headers=headers), timeout=30)

@@ -54,28 +54,38 @@ async def undo(call: ControlCall, node: ControlledNode, state: State) -> results
     if actual in UNDO_ACTIONS and actual != state:
         raise ControlError(CONFLICT, f"node {node_id} is {actual}, not {state}: use {UNDO_ACTIONS[actual]}")
     if actual in (state, "returning"):
-        await bring_back(call, node)
+        await bring_back(call, [node])
     elif others := [str(each) for each, other in cluster.nodes.items() if cluster.state_of(other) == state]:
         raise ControlError(CONFLICT, f"node {node_id} is not {state}, but node {', '.join(others)} is")
     return {"id": node_id, "is_running": node.is_ready, "state": cluster.state_of(node)}
 
 
-async def bring_back(call: ControlCall, node: ControlledNode) -> None:
-    """End a node's disturbance, and wait until it has caught up. If that needs a majority that is missing, warn.
+async def bring_back(call: ControlCall, nodes: Sequence[ControlledNode]) -> None:
+    """End the nodes' disturbances, and wait until they have caught up. If that needs a majority that is missing, warn.
 
-    The return goes on in the background after a timeout or a warning, so that no control takes a stale node's word.
+    Every node must be disturbed. All begin to return before the first wait, because together they may form the
+    majority. The return goes on in the background after a timeout or a warning, so that no control relies on a node
+    with stale metadata.
     """
+    cluster = call.cluster
+    disturbances = {node: cluster.disturbed[node.serving.node_id] for node in nodes}
+    for node, disturbance in disturbances.items():
+        if disturbance.return_task is None:
+            disturbance.state = "returning"
+            purpose = f"bring node {node.serving.node_id} back"
+            disturbance.return_task = spawn(_return(cluster, node, disturbance), purpose)
+    await asyncio.gather(*(_await_return(call, node, disturbance) for node, disturbance in disturbances.items()))
+
+
+async def _await_return(call: ControlCall, node: ControlledNode, disturbance: Disturbance) -> None:
     cluster, node_id = call.cluster, node.serving.node_id
-    if (disturbance := cluster.disturbed.get(node_id)) is None:
-        return
-    if disturbance.return_task is None:
-        disturbance.state = "returning"
-        disturbance.return_task = spawn(_return(cluster, node, disturbance), f"bring node {node_id} back")
     returning = disturbance.return_task
+    assert returning is not None
 
     async def attempt() -> None:
         if not returning.done():
-            if disturbance.is_released and not cluster.has_quorum() and await _is_behind(call, node):
+            is_behind = disturbance.is_released and not cluster.has_quorum() and await _is_behind(call, node)
+            if is_behind and not cluster.has_quorum():  # another control may have restored the majority meanwhile
                 call.warnings.append(f"node {node_id} cannot catch up, because the controllers have no majority")
                 return
             raise NotYet(f"node {node_id} has not caught up with the metadata")

@@ -6,7 +6,6 @@ tests, so it lasts until that fixture ends. The plugin identifies a fixture by t
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -51,6 +50,5 @@ async def _undo(call: ControlCall, is_chosen: Callable[[Lifetime], bool]) -> res
     if node_ids:
         from klamm.control.disruptions.disturbances import bring_back
 
-        # They return together, because none can catch up without a majority.
-        await asyncio.gather(*(bring_back(call, cluster.nodes[node_id]) for node_id in node_ids))
+        await bring_back(call, [cluster.nodes[node_id] for node_id in node_ids])
     return {"nodes": sorted(node_ids), "has_replaced_certificate": replaces_certificate}
