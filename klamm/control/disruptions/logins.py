@@ -43,10 +43,10 @@ class _Expiries:
 
 async def expire_sessions(call: ControlCall, *, user: str, client_id: str) -> results.ExpiredSessions:
     await _mechanisms(call)
-    count = sum(await call.cluster.run_on_running_brokers(_expire_matching, user, client_id))
     for node in call.cluster.brokers:
         if call.cluster.state_of(node) == "paused":
             call.warnings.append(f"expire_sessions has left out broker {node.serving.node_id}, which is paused")
+    count = sum(await call.cluster.run_on_running_brokers(_expire_matching, user, client_id))
     if not count:
         names = sorted({f"{each.identity.principal} from {each.client_id}" for each in await _sessions(call)})
         existing = f"the sessions are: {'; '.join(names[:_SHOWN_MAX])}" if names else "no client is logged in"
