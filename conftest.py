@@ -92,7 +92,7 @@ def pytest_runtest_setup(item: pytest.Item):
 
 @pytest.hookimpl(tryfirst=True)  # -m must not hide a mark without a reason
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]):
-    is_excluded = {"soak": not config.getoption("--soak"), "not_in_ci": config.getoption("--ci")}
+    is_excluded = {"soak": not config.getoption("--soak"), "not_in_ci": config.getoption("--ci"), "only_in_all": False}
     selected = []
     deselected = []
     for item in items:

@@ -1,5 +1,7 @@
 """Splits the cases of a long test between CI and `make soak`."""
 
+import itertools
+
 import pytest
 
 
@@ -9,3 +11,19 @@ def sampled(cases, every):
         pytest.param(case, marks=[pytest.mark.soak("CI runs a sample of these cases")] if at % every else [])
         for at, case in enumerate(cases)
     ]
+
+
+def each_value_once(*axes):
+    """Return every combination of the axes as parameters. `.ci/run` runs enough of them to use each value once.
+
+    For `each_value_once(["java", "go"], ["gzip", "lz4", "zstd"])`, it runs java-gzip, go-lz4 and java-zstd.
+    `.ci/run all` runs all six. So the order of the values decides which of them meet.
+    """
+    rounds = range(max(map(len, axes)))
+    chosen = {tuple(number % len(axis) for axis in axes) for number in rounds}
+    mark = pytest.mark.only_in_all("other combinations use each of these values")
+    parameters = []
+    for indexes in itertools.product(*(range(len(axis)) for axis in axes)):
+        values = [axis[index] for axis, index in zip(axes, indexes, strict=True)]
+        parameters.append(pytest.param(*values, marks=[] if indexes in chosen else [mark]))
+    return parameters
