@@ -25,7 +25,7 @@ IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 TYPES := types-linux types-darwin types-win32
 SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image soak-packages soak-systems soak-newest
 
-.PHONY: help run test test-all check lint types contracts docs wheel wheels archive archives image compat bench clean soak
+.PHONY: help run test changed test-all check lint types contracts docs wheel wheels archive archives image compat bench clean soak
 .PHONY: discard-environment $(TYPES) $(SOAK)
 
 # The tests start hundreds of processes. Without stored bytecode, each compiles klamm again.
@@ -86,6 +86,9 @@ run: $(VENV)/.installed ## a broker on 127.0.0.1:9092 with its data in ./data
 test: $(VENV)/.test-installed ## the quick tests
 	$(BIN)/python -m tests --tier quick --many-descriptors $(PYTEST_OPTIONS)
 
+changed: $(STAMP) ## the static checks, the quick tests, and the slower tests of what differs from main or BASE=COMMIT
+	$(BIN)/python -m tests.changed $(if $(BASE),--base '$(BASE)')
+
 test-all: $(VENV)/.test-installed ## the quick and the slow tests of tests/
 	$(BIN)/python -m tests --many-descriptors $(PYTEST_OPTIONS)
 
@@ -127,7 +130,8 @@ image: ## build the container image klamm:8.3.0 and try it; needs Docker or podm
 	$(PYTHON) -m compat.features.image
 
 compat: $(STAMP) ## tests with real clients and real Kafka; needs Java 17, Maven, Go and Node
-	$(BIN)/python -m pytest compat -n 2 --dist loadfile -p no:cacheprovider
+	$(BIN)/python -m tests --in compat --without compat/features/console
+	$(BIN)/python -m tests --in compat/features/console # Chromium fails if networks change
 	$(BIN)/python -m compat.clients.kafka_python.integration --target klamm
 
 soak: $(SOAK) ## all that is too long for CI, or depends on chance or on the machine; CONTRIBUTING.md lists the parts
@@ -158,9 +162,9 @@ soak-mutants: $(STAMP)
 	for subject in transactions shares acls log cleaner; do $(BIN)/python -m tests.mutants $$subject || exit; done
 
 soak-compat: $(STAMP) $(VENV)/.kerberos-installed
-	PATH="$$PATH:/usr/sbin" $(BIN)/python -m pytest compat --soak -n 3 --dist loadfile -p no:cacheprovider \
-		--ignore compat/features/image --ignore compat/features/systems --ignore compat/features/packages \
-		--ignore compat/features/console
+	PATH="$$PATH:/usr/sbin" $(BIN)/python -m tests --in compat --soak \
+		--without compat/features/image --without compat/features/systems --without compat/features/packages \
+		--without compat/features/console
 	$(BIN)/python -m pytest compat/features/console --soak -p no:cacheprovider # Chromium fails if networks change
 	$(BIN)/python -m pytest compat/features/proxy -p no:cacheprovider --target kafka
 	$(BIN)/python -m compat.clients.kafka_python.new_consumers

@@ -1,7 +1,8 @@
 """Shared pytest configuration for tests/ and compat/: test tiers, and a process environment like that of users.
 
-Tests marked `soak` run only with `--soak`, and `--ci` also leaves out those marked `not_in_ci`. Both marks need a
-reason. File permissions apply even to root, unless `--as-root` is given. A run in which every test was skipped fails.
+Tests marked `soak` run only with `--soak`. `--ci` leaves out those marked `not_in_ci`, and `--landing` those marked
+`only_in_all`. Each of these marks needs a reason. File permissions apply even to root, unless `--as-root` is given. A
+run in which every test was skipped fails.
 """
 
 import ctypes
@@ -23,9 +24,10 @@ def pytest_addoption(parser):
     add = parser.addoption
     add("--soak", action="store_true", help="also run the long tests; add `-m soak` for these alone")
     add("--ci", action="store_true", help="leave out the tests marked not_in_ci, and fail a test that is skipped")
+    add("--landing", action="store_true", help="leave out the tests marked only_in_all, as .ci/run does")
     add("--as-root", action="store_true", help="let root ignore file modes, for tests that install packages")
     add("--many-descriptors", action="store_true", help="keep 1,024 descriptors open, so that select() fails")
-    add("--times", type=Path, metavar="FILE", help="append each test's cost to this file; see tests/times.py")
+    add("--times", type=Path, metavar="FILE", help="write each test's cost to this file; see tests/times.py")
 
 
 def pytest_configure(config: pytest.Config):
@@ -92,7 +94,11 @@ def pytest_runtest_setup(item: pytest.Item):
 
 @pytest.hookimpl(tryfirst=True)  # -m must not hide a mark without a reason
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]):
-    is_excluded = {"soak": not config.getoption("--soak"), "not_in_ci": config.getoption("--ci"), "only_in_all": False}
+    is_excluded = {
+        "soak": not config.getoption("--soak"),
+        "not_in_ci": config.getoption("--ci"),
+        "only_in_all": config.getoption("--landing"),
+    }
     selected = []
     deselected = []
     for item in items:

@@ -15,27 +15,28 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
+from tests import times
 from tests.loop_watchdog import LoopWatchdog
-from tests.tiers import QUICK, is_slow_file
+from tests.tiers import is_quick
 
 settings.register_profile("klamm", deadline=None, max_examples=80, derandomize=True)
 settings.register_profile("random", deadline=None, max_examples=600)
 settings.load_profile("klamm")
 gc.set_threshold(50_000, 4, 500)  # with Python's default, garbage collection takes a fifth of the first test collection
+_recorded_costs = pytest.StashKey[dict]()
 
 
 def pytest_configure(config: pytest.Config) -> None:
     has_paths = config.args_source != pytest.Config.ArgsSource.TESTPATHS
     has_selection = any(config.getoption(name, None) for name in ("markexpr", "keyword", "soak", "lf"))
-    if not has_paths and not has_selection:
-        config.option.markexpr = QUICK
+    is_quick_tier = not has_paths and not has_selection
+    config.stash[_recorded_costs] = times.by_file(times.read(times.RECORDED)) if is_quick_tier else {}
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Do not import a file that has no quick test. None leaves the decision to pytest."""
-    if config.option.markexpr == QUICK and collection_path.match("test_*.py") and is_slow_file(collection_path):
-        return True
-    return None
+    """Leave the slow files out of the quick tier. None leaves the decision to pytest."""
+    file = collection_path.relative_to(Path(__file__).parents[1]).as_posix()
+    return None if is_quick(file, config.stash[_recorded_costs]) else True
 
 
 def pytest_collection_finish() -> None:

@@ -9,8 +9,6 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.slow
-
 COMMANDS = """
     bench bench.page bench.steps cluster_kill cluster_tools compaction controller_records damage damage.corpus
     damage.page differential.recording differential.sequences disk_errors dump_log dump_log.repairing group_facts image

@@ -18,8 +18,6 @@ from klamm.cli.main import COMMANDS, parser
 from klamm.kproto import errors
 from tools.docs.pages import generated
 
-pytestmark = pytest.mark.slow
-
 ROOT = Path(__file__).parents[1]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("compat/**/*.md")])
 MANUAL = [page for page in PAGES if page.is_relative_to(ROOT / "docs")]

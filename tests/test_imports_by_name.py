@@ -99,7 +99,6 @@ def lint_imports(root):
 
 
 @pytest.mark.posix("the environment for Wine lacks the program lint-imports")
-@pytest.mark.slow
 def test_the_contracts_hold_with_the_imports_from_tables(tmp_path):
     shutil.copytree(ROOT / "klamm", tmp_path / "klamm", ignore=shutil.ignore_patterns("__pycache__"))
     shutil.copy(ROOT / "pyproject.toml", tmp_path)

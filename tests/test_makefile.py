@@ -14,7 +14,7 @@ from packaging.utils import canonicalize_name
 from tools import environment
 from tools.release import pins
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("it needs make")]
+pytestmark = pytest.mark.posix("it needs make")
 
 ROOT = Path(__file__).parents[1]
 LOCK = "tools/release/pinned/development.txt"

@@ -1,4 +1,4 @@
-"""Tests which tests each command selects, and what `python -m tests` and `.ci/run` report."""
+"""Tests which tests each command selects, and what `python -m tests` reports and records."""
 
 import os
 import re
@@ -9,16 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.__main__ import shares_of
-from tests.tiers import files_of
-
-pytestmark = pytest.mark.slow
+from tests import times
+from tests.sampling import each_value_once
+from tests.tiers import files_in, shares_of
 
 ROOT = Path(__file__).parents[1]
+MARKS = ["not_in_ci", "only_in_all"]
 TIERS = """
 def test_quick(): pass
-@pytest.mark.slow
-def test_slow(): pass
 @pytest.mark.soak("why")
 def test_soak(): pass
 """
@@ -27,10 +25,12 @@ def test_soak(): pass
 @pytest.fixture
 def project(tmp_path, monkeypatch):
     """A checkout with klamm's test configuration, but without its tests."""
-    (tmp_path / "tests").mkdir()
-    for name in ("conftest.py", "tests/conftest.py", "tests/__main__.py", "tests/tiers.py", "tests/loop_watchdog.py"):
-        shutil.copy(ROOT / name, tmp_path / name)
-    (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = tests\nmarkers =\n slow\n soak\n not_in_ci")
+    for folder in ("tests", ".ci"):
+        (tmp_path / folder).mkdir()
+    shutil.copy(ROOT / "conftest.py", tmp_path)
+    for name in ("conftest", "__main__", "parallel", "tiers", "times", "loop_watchdog"):
+        shutil.copy(ROOT / f"tests/{name}.py", tmp_path / "tests")
+    (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = tests\nmarkers =\n only_in_all\n soak\n not_in_ci")
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     return tmp_path
 
@@ -38,6 +38,16 @@ def project(tmp_path, monkeypatch):
 def write(project, **sources):
     for name, source in sources.items():
         (project / f"tests/test_{name}.py").write_text(f"import os, time, pytest\n{source}")
+
+
+def record(project, *rows):
+    """Write the recorded times. The columns of a row are separated by spaces."""
+    lines = ["wall_s cpu_s cases run test", *rows]
+    (project / ".ci/times.tsv").write_text("".join(line.replace(" ", "\t") + "\n" for line in lines))
+
+
+def recorded(project):
+    return times.read(project / ".ci/times.tsv")
 
 
 def run(project, *command):
@@ -53,33 +63,48 @@ def passed(project, *command):
 @pytest.mark.parametrize(
     ("command", "expected"),
     [
-        ("pytest", ["quick"]),
-        ("pytest tests", ["quick", "slow", "slow_file"]),
-        ("pytest -k slow_file", ["slow_file"]),
-        ("pytest --soak", ["quick", "slow", "slow_file", "soak"]),
-        ("tests --tier quick", ["quick"]),
-        ("tests --tier slow", ["slow", "slow_file"]),
-        ("tests", ["quick", "slow", "slow_file"]),
+        ("pytest", ["new", "quick"]),
+        ("pytest tests", ["busy", "new", "quick", "waiting"]),
+        ("pytest -k busy", ["busy"]),
+        ("pytest --soak", ["busy", "new", "quick", "soak", "waiting"]),
+        ("tests --tier quick", ["new", "quick"]),
+        ("tests --tier slow", ["busy", "waiting"]),
+        ("tests --without tests/test_busy.py", ["new", "quick", "waiting"]),
+        ("tests --in tests/test_busy.py --in tests/test_new.py", ["busy", "new"]),
     ],
 )
-def test_each_command_runs_its_tier(project, command, expected):
-    write(project, mixed=TIERS, long="pytestmark = [\n    pytest.mark.slow,\n]\ndef test_slow_file(): pass")
+def test_the_recorded_times_decide_what_each_command_runs(project, command, expected):
+    write(project, cheap=TIERS, **{name: f"def test_{name}(): pass" for name in ("busy", "waiting", "new")})
+    record(
+        project,
+        "0.1 0.1 1 landing tests/test_cheap.py",
+        "0.7 0.7 1 landing tests/test_busy.py",
+        "0.7 0.7 1 all tests/test_busy.py::test_busy",
+        "9.0 0.1 1 landing tests/test_waiting.py::test_waiting",
+    )
     assert passed(project, *command.split()) == expected
 
 
 @pytest.mark.parametrize("command", ["pytest", "tests --tier quick"])
 def test_the_quick_tier_does_not_import_a_slow_file(project, command):
-    write(project, mixed=TIERS, long="pytestmark = pytest.mark.slow\nraise ImportError")
+    write(project, cheap=TIERS, long="raise ImportError")
+    record(project, "9.0 9.0 1 landing tests/test_long.py")
     assert passed(project, *command.split()) == ["quick"]
 
 
-def test_only_ci_leaves_out_the_mark_not_in_ci(project):
-    write(project, it="def test_plain(): pass\n@pytest.mark.not_in_ci('why')\ndef test_marked(): pass")
-    assert passed(project, "pytest") == ["marked", "plain"]
-    assert passed(project, "pytest", "--ci") == ["plain"]
+@pytest.mark.parametrize(("mark", "option"), [("not_in_ci", "--ci"), ("only_in_all", "--landing")])
+def test_an_option_leaves_out_only_its_own_mark(project, mark, option):
+    write(project, it="\n".join(f"@pytest.mark.{each}('why')\ndef test_{each}(): pass" for each in MARKS))
+    assert passed(project, "pytest", option) == [each for each in MARKS if each != mark]
 
 
-@pytest.mark.parametrize("mark", ["soak", "not_in_ci('')"])
+def test_a_matrix_lands_with_each_value_once():
+    cases = each_value_once(["java", "go"], ["gzip", "lz4", "zstd"])
+    assert len({case.values for case in cases}) == 6
+    assert {case.values for case in cases if not case.marks} == {("java", "gzip"), ("go", "lz4"), ("java", "zstd")}
+
+
+@pytest.mark.parametrize("mark", ["soak", "not_in_ci('')", "only_in_all"])
 def test_a_test_must_say_why_ci_leaves_it_out(project, mark):
     write(project, it=f"@pytest.mark.{mark}\ndef test_marked(): pass")
     done = run(project, "pytest")
@@ -114,11 +139,89 @@ def test_the_parallel_run_ends_with_one_summary(project):
     assert output.count("passed") == 1
 
 
-@pytest.mark.parametrize("tier", ["quick", "all"])
-def test_each_file_is_in_one_share(monkeypatch, tier):
+@pytest.mark.parametrize("folder", ["tests", "compat"])
+def test_each_file_is_in_one_share(monkeypatch, folder):
     monkeypatch.chdir(ROOT)
-    files = files_of(tier)
-    assert sorted(file for share in shares_of(files, tier) for file in share) == sorted(files)
+    files = files_in(folder)
+    shares = shares_of(files, times.by_file(times.read(times.RECORDED)), workers=4)
+    assert sorted(file for share in shares for file in share) == files
+
+
+def test_workers_that_take_the_next_share_end_together():
+    times_s = {f"short{number}": 1.0 + number % 7 for number in range(300)} | {"long": 300.0, "longer": 350.0}
+    costs = {file: times.Cost(wall_s) for file, wall_s in times_s.items()}
+    ends_s = [0.0] * 4
+    for share in shares_of(list(times_s), costs, workers=4):
+        ends_s[ends_s.index(min(ends_s))] += sum(times_s[file] for file in share)
+    assert max(ends_s) < 1.05 * sum(times_s.values()) / 4
+
+
+@pytest.mark.posix("Windows does not report the CPU time of child processes")
+def test_a_run_prints_and_records_the_cost_of_each_case(project):
+    busy = "import time\\nwhile time.process_time() < 0.7: pass"
+    write(
+        project,
+        busy=f"import subprocess, sys\ndef test_child(): subprocess.run([sys.executable, '-c', '{busy}'], check=True)",
+        cheap="@pytest.mark.parametrize('text', ['a\\tb', '[c]', 'd::e'])\ndef test_cheap(text): assert text\n"
+        "@pytest.mark.only_in_all('why')\ndef test_other(): pass",
+    )
+    assert "tests/test_busy.py::test_child" in run(project, "tests").stdout
+    assert recorded(project) == {}
+    assert run(project, "tests", "--record").returncode == 0
+    costs = recorded(project)
+    assert costs["tests/test_busy.py::test_child", "landing"].cpu_s >= 0.6
+    assert [times.by_file(costs, [each])["tests/test_cheap.py"].cases for each in ("landing", "all")] == [3, 1]
+
+
+def test_recording_keeps_the_rows_that_it_has_not_measured(project):
+    write(project, it="def test_it(): pass", other="def test_other(): pass", failing="def test_wrong(): assert 0")
+    kept = {("tests/test_it.py::test_long", "all"), ("tests/test_other.py", "landing")}
+    kept.add(("tests/test_failing.py", "landing"))
+    outdated = {("tests/test_it.py::test_renamed", "landing"), ("tests/test_deleted.py", "landing")}
+    record(project, *(f"99 99 1 {each} {test}" for test, each in kept | outdated))
+    run(project, "tests", "--record", "--landing", "--without", "tests/test_other.py")
+    assert {row for row, cost in recorded(project).items() if cost.wall_s == 99} == kept
+    assert times.by_file(recorded(project), ["landing"])["tests/test_it.py"].cases == 1
+
+
+@pytest.mark.parametrize(
+    ("options", "rows", "cause"),
+    [
+        ("--record -k it", [], "cannot be combined with -k"),
+        ("--in tests/misspelt", [], "tests/misspelt is no file or folder"),
+        ("", ["<<<<<<<"], "times.tsv:2 is not a row"),
+    ],
+)
+def test_bad_input_is_named(project, options, rows, cause):
+    write(project, it="def test_it(): pass")
+    record(project, *rows)
+    done = run(project, "tests", *options.split())
+    assert (done.returncode != 0, cause in done.stderr, "Traceback" in done.stderr) == (True, True, False)
+
+
+def test_a_run_without_tests_fails(project):
+    assert run(project, "tests").returncode == 1
+
+
+@pytest.mark.posix("Windows cannot interrupt one process")
+def test_the_first_failure_stops_the_other_processes_and_their_fixtures(project):
+    endless = """
+@pytest.fixture
+def server():
+    yield
+    open('stopped', 'w').close()
+def test_endless(server):
+    open('started', 'w').close()
+    time.sleep(100)
+"""
+    failing = "def test_wrong():\n    while not os.path.exists('started'): time.sleep(0.02)\n    assert 0"
+    write(project, endless=endless, failing=failing)
+    done = run(project, "tests", "-x")
+    wrong, stop, summary = done.stdout.splitlines()[-3:]
+    assert wrong.startswith("FAILED tests/test_failing.py::test_wrong")
+    assert (done.returncode, stop) == (1, "The run was stopped at its first failure.")
+    assert summary.startswith("FAILED: 0 passed, 1 failed")
+    assert (project / "stopped").exists()
 
 
 def test_the_parallel_run_ends_with_its_failures(project):
@@ -138,10 +241,9 @@ def test_a_process_that_ends_early_with_status_0_fails_the_run(project, ending):
     assert "before it had run all its tests" in done.stdout
 
 
-def test_unusual_files_are_in_the_quick_tier(project):
-    write(project, it="pytestmark = pytest.mark.slow\npytestmark = []\ndef test_unmarked(): pass")
+def test_the_other_name_of_a_test_file_is_found(project):
     (project / "tests/suffix_test.py").write_text("def test_suffix(): pass")
-    assert passed(project, "tests", "--tier", "quick") == ["suffix", "unmarked"]
+    assert passed(project, "tests", "--tier", "quick") == ["suffix"]
 
 
 @pytest.mark.posix("it needs a terminal")
@@ -165,26 +267,3 @@ def test_the_parallel_run_shows_its_progress_before_a_process_ends(project):
             output += more
     os.close(reader)
     assert process.returncode == 0
-
-
-@pytest.mark.skipif(sys.platform != "linux", reason="CI runs on Linux")
-def test_ci_runs_the_named_steps_and_fails_if_any_command_fails(tmp_path):
-    """The first command of `lint` fails, and its second would pass."""
-    for name, script in {"make": '[ "$3" != lint ]', ".ci/lint": "", ".venv/bin/python": ""}.items():
-        program = tmp_path / name
-        program.parent.mkdir(parents=True, exist_ok=True)
-        program.write_text(f"#!/bin/sh\n{script}")
-        program.chmod(0o755)
-    ci = shutil.copy(ROOT / ".ci/run", tmp_path / ".ci")
-
-    def results(*steps):
-        environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}"}
-        done = subprocess.run(["bash", ci, *steps], env=environment, capture_output=True, text=True, check=False)
-        return done.returncode, re.findall(r"^(\w+) +(\w+) in +\d+ s$", done.stdout, re.MULTILINE)
-
-    assert results("docs") == (0, [("install", "passed"), ("docs", "passed")])
-    assert results("lint", "docs") == (1, [("install", "passed"), ("lint", "FAILED"), ("docs", "passed")])
-    status, whole_run = results()
-    assert status == 1
-    assert {("lint", "FAILED"), ("types", "passed"), ("docs", "passed")} <= set(whole_run)
-    assert results("misspelt") == (2, [])

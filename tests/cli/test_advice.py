@@ -17,7 +17,6 @@ from klamm.cli.main import main
 from klamm.handover import local_nodes
 from klamm.testing import Cluster, ClusterError
 
-pytestmark = pytest.mark.slow
 needs_sh = pytest.mark.skipif(os.name == "nt", reason="not applicable: the test runs sh")
 
 AWKWARD = "it's a $dir"

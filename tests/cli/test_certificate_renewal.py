@@ -13,8 +13,6 @@ import pytest
 from klamm.presets import certificates as module
 from klamm.presets.certificates import CertificateFiles, certificates
 
-pytestmark = pytest.mark.slow
-
 NAMES = [path.name for path in CertificateFiles.of(Path())]
 
 

@@ -12,8 +12,6 @@ from klamm.cli.kafka_tools import run_tool
 from klamm.cli.main import main
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module", params=["tls", "mtls", "plain", "tls,scram", "oauth"])
 def cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:

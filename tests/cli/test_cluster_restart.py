@@ -55,7 +55,6 @@ AS_BOB = {
 @pytest.mark.parametrize(
     ("brokers", "controllers", "protection", "output"), [(3, 0, [], []), (2, 1, PROTECTED, ["--json"])]
 )
-@pytest.mark.slow
 def test_clients_do_not_notice(
     tmp_path: Path, brokers: int, controllers: int, protection: list[str], output: list[str]
 ) -> None:

@@ -25,8 +25,6 @@ from klamm.kproto.messages.describe_topic_partitions import (
 from klamm.kproto.schema import Message
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 Topic = DescribeTopicPartitionsResponse.DescribeTopicPartitionsResponseTopic
 Row = Topic.DescribeTopicPartitionsResponsePartition
 NOW_MS = 1_700_000_000_000

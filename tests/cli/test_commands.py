@@ -25,8 +25,6 @@ from klamm.client.blocking import Client
 from klamm.client.producing import NewRecord, Producer
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 KLAMM = [sys.executable, "-m", "klamm"]
 
 

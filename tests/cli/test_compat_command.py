@@ -14,8 +14,6 @@ from klamm.cli import compat as compat_command
 from klamm.cli import main
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 
 def test_the_cases_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
     assert main.main(["compat", "run", "--list", "--only", "api_versions.*", "--no-suites"]) == 0

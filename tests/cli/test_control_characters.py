@@ -14,8 +14,6 @@ from klamm.launch.logs import configure
 from klamm.system.plain_text import plain
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 NAME = "shop\x1b[2J\r\x9b\x07\u202e\u2066\u2028\nFORGED"
 SHOWN = r"shop\u001b[2J\u000d\u009b\u0007\u202e\u2066\u2028"
 

@@ -15,7 +15,7 @@ from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.cli.main import main
 from tests.web import fetch
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 START = """-m klamm start --brokers 1 --controllers 1 --port 0 --control 0 --stop-on-stdin-close --ready-file ready
 --override broker.heartbeat.interval.ms=200 --override broker.session.timeout.ms=3000"""
 BROKER, CONTROLLER = 1, 101

@@ -14,8 +14,6 @@ from confluent_kafka import Producer
 
 from klamm.cli.main import main
 
-pytestmark = pytest.mark.slow
-
 
 @contextmanager
 def embedded(line, **variables):

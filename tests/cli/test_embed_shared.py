@@ -25,8 +25,6 @@ from compat.harness.waiting import wait_until
 from klamm import __version__
 from tests.cli.test_embed import control
 
-pytestmark = pytest.mark.slow
-
 API_VERSIONS = bytes.fromhex("0000000b 0012 0000 00000001 0001 74")
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 

@@ -16,8 +16,6 @@ from klamm.client.consumer import assign_ranges
 from klamm.client.murmur2 import murmur2
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 ROOT = Path(__file__).parents[2]
 TOOLS = [sys.executable, "-m", "klamm.cli.kafka_tools"]
 

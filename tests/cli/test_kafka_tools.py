@@ -17,8 +17,6 @@ from compat.harness.waiting import wait_until
 from klamm.cli.kafka_tools import run_tool, tool_name
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 ROOT = Path(__file__).parents[2]
 
 

@@ -2,14 +2,10 @@
 
 import json
 
-import pytest
-
 from compat.features.commands.in_process import klamm
 from compat.features.commands.other_clients import join_group, leave_group
 from klamm.testing import Cluster
 from tests.console.running import Console
-
-pytestmark = pytest.mark.slow
 
 
 def lag_of(cluster, group):

@@ -16,8 +16,6 @@ from klamm.kproto import records
 from klamm.kproto.formats.group_records import OffsetCommitKey, OffsetCommitValue
 from klamm.kproto.records import Record
 
-pytestmark = pytest.mark.slow
-
 TIME = 1_700_000_000_000
 
 

@@ -20,8 +20,6 @@ from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.cli.main import main
 from tests.log.data_directory import flip, make_data_directory
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def sound(tmp_path_factory: pytest.TempPathFactory) -> Path:

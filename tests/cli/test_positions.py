@@ -16,8 +16,6 @@ from klamm.testing import Cluster
 from tests.cli.position_judge import judge_all
 from tests.console.running import Console
 
-pytestmark = pytest.mark.slow
-
 MORE_SEEDS = [pytest.param(seed, marks=pytest.mark.soak("takes a minute")) for seed in range(10, 22)]
 
 

@@ -23,8 +23,6 @@ from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
-pytestmark = pytest.mark.slow
-
 START_TIMEOUT_S = 30.0
 REQUEST = ListGroupsRequest(states_filter=[], types_filter=[])
 

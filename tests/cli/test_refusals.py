@@ -10,8 +10,6 @@ import pytest
 from klamm.cli import record_streams
 from klamm.launch import seed_file
 
-pytestmark = pytest.mark.slow
-
 
 def refusal(command, folder):
     words = [sys.executable, "-m", "klamm", *command.split()]

@@ -10,8 +10,6 @@ from klamm.client.reading import Consumed
 from klamm.client.registry_lookup import last_record
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 ARGS = Namespace(registry=None, command_config=None)
 SEED = {
     "schemas": [{"subject": "typed-value", "schema": '"long"'}],

@@ -17,8 +17,6 @@ from tests.cli.interruption_judge import judge_interruptions
 from tests.cli.route_judge import judge_all
 from tests.console.running import Console
 
-pytestmark = pytest.mark.slow
-
 MORE_SEEDS = [pytest.param(seed, marks=pytest.mark.soak("takes a minute")) for seed in range(10, 22)]
 
 

@@ -17,8 +17,6 @@ from compat.features.commands.in_process import klamm
 from compat.harness.ports import free_port
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 DECIMAL = {"type": "bytes", "logicalType": "decimal", "precision": 20, "scale": 2}
 FIELDS = {"id": "long", "total": DECIMAL, "day": {"type": "int", "logicalType": "date"}}
 ORDER = {"type": "record", "name": "Order", "fields": [{"name": name, "type": kind} for name, kind in FIELDS.items()]}

@@ -11,8 +11,6 @@ from klamm.cli.commands import schema_text
 from klamm.system.command_lines import split_command
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def cluster(monkeypatch, tmp_path):

@@ -18,7 +18,7 @@ from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, Descr
 from tests.cli.test_start_command import started
 from tests.web import fetch
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="finds the ports in Linux's /proc")]
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds the ports in Linux's /proc")
 
 LOGINS = ["plain", "scram", "oauth"]
 WITH_USERS = ["mtls", *LOGINS, *(f"{tls},{login}" for tls in ("tls", "mtls") for login in LOGINS)]

@@ -43,8 +43,6 @@ from klamm.system.addresses import Address
 from klamm.testing import Cluster
 from tests.cli.test_start_command import run_here, started
 
-pytestmark = pytest.mark.slow
-
 
 def properties(file: Path) -> dict[str, str]:
     return dict(line.split("=", 1) for line in file.read_text().splitlines())

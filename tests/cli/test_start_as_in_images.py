@@ -22,8 +22,6 @@ from klamm.presets.certificates import certificates
 from tests.cli.test_start_command import started
 from tests.served_node import started_node
 
-pytestmark = pytest.mark.slow
-
 USERS = {
     "KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://127.0.0.1:0",
     "KAFKA_CLIENT_USERS": "one,two",

@@ -23,8 +23,6 @@ from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.testing.test_combinations import feature_levels
 
-pytestmark = pytest.mark.slow
-
 KLAMM = [sys.executable, "-m", "klamm"]
 QUICK = {
     "KAFKA_CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS": "100",

@@ -15,8 +15,6 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopic
 from klamm.testing.wire import WireClient
 from tests.cli.test_start_command import run_here
 
-pytestmark = pytest.mark.slow
-
 
 def command(base: Path, *more: str) -> list[str]:
     dirs = f"log.dirs={base}/a,{base}/b"

@@ -21,8 +21,6 @@ from klamm.system.calls import SYSTEM
 from klamm.testing.wire import WireClient
 from tests.cli.test_start_command import QUICK, clean_environment
 
-pytestmark = pytest.mark.slow
-
 ROOT = Path(__file__).parents[2]
 ENVIRON = clean_environment(**QUICK)
 START = [sys.executable, "-m", "klamm", "start", "--port", "0", "--ready-file", "-", "--stop-on-stdin-close"]

@@ -17,7 +17,7 @@ from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.messages.metadata import MetadataRequest
 from tests.cli.test_start_command import started
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("a test cannot send Ctrl-C to one child")]
+pytestmark = pytest.mark.posix("a test cannot send Ctrl-C to one child")
 
 
 def metadata(address: str, *topics: str):

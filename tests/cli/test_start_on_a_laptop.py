@@ -17,8 +17,6 @@ from klamm.kproto.messages.describe_configs import DescribeConfigsRequest, Descr
 from klamm.testing import Cluster, ClusterError
 from klamm.testing.wire import WireClient
 
-pytestmark = pytest.mark.slow
-
 MACOS = """
 import errno, fcntl, os, resource, struct, sys
 

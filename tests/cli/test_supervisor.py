@@ -22,8 +22,6 @@ from klamm.launch import child
 from klamm.launch.plan import ClusterPlan, NodePlan
 from klamm.launch.spec import ClusterSpec
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(autouse=True)
 def fake_nodes(monkeypatch):

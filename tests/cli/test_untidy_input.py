@@ -13,8 +13,6 @@ from klamm.testing import Cluster
 from tests.console.running import Console
 from tests.untidy_topics import read_topic
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def running():

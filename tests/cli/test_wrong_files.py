@@ -22,7 +22,7 @@ from klamm.system.nesting import DEPTH_MAX, NestingError, parse_json, parse_toml
 from klamm.system.text_files import MIB
 from klamm.testing import Cluster
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("files are not sparse by default")]
+pytestmark = pytest.mark.posix("files are not sparse by default")
 
 HUGE_BYTES = 3 << 30
 

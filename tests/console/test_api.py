@@ -10,8 +10,6 @@ import pytest
 from tests.console.running import Console
 from tests.served_node import served_node
 
-pytestmark = pytest.mark.slow
-
 
 def values(found: dict[str, list[dict[str, dict[str, str]]]]) -> list[str]:
     return [row["value"]["text"] for row in found["records"]]

@@ -18,8 +18,6 @@ from klamm.runtime.steps import run_to_completion
 from klamm.schemas.json_text import read_json
 from klamm.schemas.lookup import Schemas
 
-pytestmark = pytest.mark.slow
-
 VALUE = {"id": 7, "name": "Ann Lee", "tags": ["a", {"b": None}], "total": 12.5, "ok": True}
 RECORD = Record(5, 1000, b"Key-1", json.dumps(VALUE).encode(), (("trace", b"AB12"),))
 NUMBER = Record(6, 1000, (42).to_bytes(8, "big"), None)

@@ -10,8 +10,6 @@ from klamm.kproto.varint import write_varint
 from tests.loop_watchdog import LoopWatchdog
 from tests.served_node import served_node
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.soak("measures time, so it needs a quiet machine")
 async def test_lists_of_large_records() -> None:

@@ -31,7 +31,6 @@ console.log(JSON.stringify([
 
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.skipif(shutil.which("node") is None, reason="Node.js executes the pages' code"),
 ]
 

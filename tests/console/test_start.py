@@ -6,8 +6,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest, FindCoordinatorResponse
 from klamm.testing.wire import WireClient
 from tests.console.running import Console, running
@@ -19,7 +17,6 @@ def test_the_flag_for_other_machines_requires_a_console() -> None:
     assert (done.returncode, done.stderr) == (1, "klamm: --console-remote requires --console or --http\n")
 
 
-@pytest.mark.slow
 def test_each_console_shows_the_whole_cluster(tmp_path: Path) -> None:
     with running(tmp_path, "--brokers", "3") as first:
         addresses = first.ready["console"].split(",")

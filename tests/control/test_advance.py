@@ -24,8 +24,6 @@ from tests.control.timer_scenarios import (
     settings,
 )
 
-pytestmark = pytest.mark.slow
-
 MINUTE_MS = 60_000
 CONFIG = settings(MINUTE_MS)
 NOTHING = {"expired_members": 0, "kept_members": 0, "aborted_transactions": 0, "deleted_records": 0}

@@ -14,7 +14,7 @@ from klamm.testing import Cluster, KlammWarning
 from klamm.testing.wire import WireClient
 from tests.control.members import producer_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")]
+pytestmark = pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
 
 PATIENT = {"replica.lag.time.max.ms": 60_000, "broker.session.timeout.ms": 60_000, "replica.fetch.backoff.ms": 200}
 """A follower that does not fetch stays in the ISR."""

@@ -10,8 +10,6 @@ from klamm.system.addresses import split_address
 from klamm.testing import Cluster, ControlError
 from tests.control.members import produce, producer_of
 
-pytestmark = pytest.mark.slow
-
 
 def presented_serial(cluster, address):
     context = ssl.create_default_context(cafile=cluster.client_config["ssl.ca.location"])

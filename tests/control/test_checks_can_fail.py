@@ -27,8 +27,6 @@ from tests.control.test_advance import CONFIG, world_of
 from tests.control.test_requests import exchange, frame
 from tests.control.timer_scenarios import KINDS, ask, join
 
-pytestmark = pytest.mark.slow
-
 RED = (ControlError, KlammWarning)
 ORDER = {"key": "alice", "value": {"cups": 2}, "headers": {"source": "web"}, "timestamp": 5}
 

@@ -46,8 +46,6 @@ from klamm.testing.wire import WireClient
 from tests.control.test_report import fetch
 from tests.proxy.test_item_errors import ask, produce
 
-pytestmark = pytest.mark.slow
-
 QUIET = {"log_level": 0, "client.id": "app"}
 ALICE = {"sasl.username": "alice", "sasl.password": "alice-secret"}
 

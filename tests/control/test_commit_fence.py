@@ -13,8 +13,6 @@ from klamm.testing import Cluster
 from tests.control.test_advance import CONFIG, world_of
 from tests.control.timer_scenarios import accepted, ask, join
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def cluster():

@@ -6,8 +6,6 @@ from klamm.testing import Cluster, ControlError
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.test_advance import CONFIG, world_of
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(scope="module")
 def cluster():

@@ -18,8 +18,6 @@ from tests.control.test_requests import ask, connect, fetch
 from tests.proxy.conftest import Running
 from tests.server.shares.share_member import ShareMember, begin_group, coordinator_of, topic_id_of
 
-pytestmark = pytest.mark.slow
-
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 TRIES = 20
 

@@ -21,8 +21,6 @@ from klamm.faults.rules import KEYS, RuleError, parse_rule
 from klamm.kproto import errors
 from klamm.testing import Cluster, ControlError, ControlTimeoutError
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("name", CONTROLS)
 def test_an_implementation_takes_the_declared_arguments(name):

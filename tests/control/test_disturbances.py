@@ -16,7 +16,7 @@ from klamm.testing import Cluster, ClusterError, ControlError, KlammWarning
 from klamm.testing.wire import WireClient
 from tests.control.members import member, produce, producer_of
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")]
+pytestmark = pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
 
 NEVER = {
     "broker.session.timeout.ms": 600_000,

@@ -12,8 +12,6 @@ from klamm.testing import Cluster, ControlError, KlammWarning
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.members import producer_of
 
-pytestmark = pytest.mark.slow
-
 APPLICATION = """
 import os, sys
 from confluent_kafka import Producer

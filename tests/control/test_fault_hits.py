@@ -15,7 +15,7 @@ def hits_of(cluster):
     return [row for row in cluster.report()["timeline"] if row["kind"] == "fault"]
 
 
-@pytest.mark.parametrize("process", [False, pytest.param(True, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("process", [False, True])
 def test_hits_survive_a_kill_and_a_reset(process):
     with Cluster(topics=["orders:1"], process=process) as cluster:
         cluster.fault("count")

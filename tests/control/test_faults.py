@@ -23,8 +23,6 @@ from klamm.testing.wire import WireClient
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.proxy.test_item_errors import produce
 
-pytestmark = pytest.mark.slow
-
 FAILED = errors.COORDINATOR_LOAD_IN_PROGRESS
 LISTING = {"api": "ListGroups", "error": "COORDINATOR_LOAD_IN_PROGRESS"}
 

@@ -18,8 +18,6 @@ from klamm.testing.wire import WireClient
 from tests.control.members import producer_of
 from tests.coordinators.streams.streams_harness import SIMPLE
 
-pytestmark = pytest.mark.slow
-
 TYPES = ["classic", "consumer", "share", "streams"]
 EARLIEST = {"share.auto.offset.reset": "earliest"}
 CONFIG = {

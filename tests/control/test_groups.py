@@ -6,8 +6,6 @@ from compat.harness.waiting import wait_until
 from klamm.testing import Cluster, ControlError
 from tests.control.members import PROTOCOLS, member, produce
 
-pytestmark = pytest.mark.slow
-
 FEW = {"offsets.topic.num.partitions": 2, "transaction.state.log.num.partitions": 2}
 
 

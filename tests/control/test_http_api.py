@@ -16,8 +16,6 @@ from klamm.control.declarations import CONTROLS
 from klamm.testing import Cluster, ClusterError
 from tests.control.members import cluster_id_of, produce
 
-pytestmark = pytest.mark.slow
-
 
 def post(url, path, body=b"", headers=None, method="POST", context=None):
     try:

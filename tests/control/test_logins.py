@@ -29,8 +29,6 @@ from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.members import producer_of
 from tests.proxy.test_item_errors import produce
 
-pytestmark = pytest.mark.slow
-
 
 def log_in(client, mechanism, message):
     """Return whether the broker accepts a login that takes one message."""

@@ -10,8 +10,6 @@ from klamm.launch.node import NodeInProcess
 from klamm.testing import Cluster, ClusterError, ControlError
 from tests.control.members import member, producer_of
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("options", [{}, {"brokers": 3}, {"brokers": 3, "process": True}])
 def test_clients_continue_after_an_outage(options):

@@ -7,8 +7,6 @@ import pytest
 from klamm.testing import Cluster, ControlError
 from tests.control.members import member
 
-pytestmark = pytest.mark.slow
-
 DAY_MS = 86_400_000
 RECORDS = [{"value": f"day {day}", "partition": 0, "timestamp": day * DAY_MS} for day in (1, 2, 3)]
 TOPICS = {"orders": {"partitions": 2, "records": RECORDS, "config": {"retention.ms": -1}}}

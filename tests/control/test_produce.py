@@ -17,8 +17,6 @@ from klamm.testing import Cluster, ControlError
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.members import member
 
-pytestmark = pytest.mark.slow
-
 PAYMENT = {"type": "record", "name": "Payment", "fields": [{"name": "cents", "type": "long"}]}
 SEED = {"schemas": [{"subject": "paid-value", "schema": PAYMENT}], "topics": {"t": 1, "wide": 5, "paid": 1}}
 

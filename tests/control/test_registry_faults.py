@@ -11,8 +11,6 @@ from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, Schema
 from klamm.testing import Cluster, ControlError
 from tests.control.test_fault_hits import hits_of
 
-pytestmark = pytest.mark.slow
-
 REGISTRY = {"api": "SchemaRegistry"}
 REGISTER = {**REGISTRY, "method": "post", "path": "/subjects/*/versions"}
 

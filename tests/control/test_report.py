@@ -17,8 +17,6 @@ from klamm.testing.wire import WireClient
 from tests.control.members import member
 from tests.proxy.test_item_errors import ask, produce
 
-pytestmark = pytest.mark.slow
-
 
 def texts(cluster, kind, since=None):
     return [(row["text"], row["count"]) for row in cluster.report(since)[kind]]

@@ -37,8 +37,6 @@ from klamm.system.addresses import split_address
 from klamm.testing import Cluster
 from tests.control import members
 
-pytestmark = pytest.mark.slow
-
 SMALL = {"offsets.topic.num.partitions": 1}
 
 

@@ -27,8 +27,6 @@ from tests.server import read_events
 from tests.server.hot_requests import Scenarios
 from tests.server.network.test_produce_shortcut import bytecodes
 
-pytestmark = pytest.mark.slow
-
 only_native = pytest.mark.skipif(not native.IS_ON, reason="it tests the native code")
 
 

@@ -29,8 +29,6 @@ from klamm.testing import Cluster
 from tests.control import members
 from tests.control.test_requests import ask, fetch, frame, logged, produce, written
 
-pytestmark = pytest.mark.slow
-
 SECRET = "hunter2-hunter2"
 SETTINGS = {
     "ssl.keystore.password": SECRET,

@@ -50,8 +50,6 @@ from tests.control.members import cluster_id_of, member, produce, producer_of
 from tests.control.test_advance import CONFIG, world_of
 from tests.control.timer_scenarios import join
 
-pytestmark = pytest.mark.slow
-
 FEW = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 1}
 
 

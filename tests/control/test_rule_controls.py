@@ -17,8 +17,6 @@ from tests.control import test_faults
 from tests.control.test_faults import FAILED, LISTING, listed, offset, send
 from tests.proxy.test_item_errors import produce
 
-pytestmark = pytest.mark.slow
-
 shared, cluster, client = test_faults.shared, test_faults.cluster, test_faults.client  # fixtures
 WITH_PROCESSES = pytest.mark.parametrize("process", [False, True])
 

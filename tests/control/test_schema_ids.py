@@ -32,8 +32,8 @@ def record(name, **fields):
     [
         ("reset", {}),
         ("restore", {}),
-        pytest.param("reset", {"brokers": 3}, marks=pytest.mark.slow),
-        pytest.param("reset", {"process": True}, marks=pytest.mark.slow),
+        ("reset", {"brokers": 3}),
+        ("reset", {"process": True}),
     ],
 )
 def test_a_schema_keeps_its_id_and_no_other_gets_it(control, options):

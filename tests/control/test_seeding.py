@@ -41,7 +41,7 @@ def versions(cluster, subject):
         return json.load(response)
 
 
-@pytest.mark.parametrize("brokers", [1, pytest.param(3, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("brokers", [1, 3])
 def test_they_exist_once_after_each_start_and_reset(tmp_path, brokers):
     (tmp_path / "seed.toml").write_bytes(SEED.replace("\n", "\r\n").encode("utf-16"))
     (tmp_path / "order.proto").write_text('syntax = "proto3"; message Order {}')

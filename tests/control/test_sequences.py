@@ -7,8 +7,6 @@ import pytest
 
 from klamm.testing import ControlError
 
-pytestmark = pytest.mark.slow
-
 OUT_OF_ORDER = "OUT_OF_ORDER_SEQUENCE_NUMBER"
 
 

@@ -15,8 +15,6 @@ from klamm.metadata.image.image import GROUP_RESOURCE
 from klamm.testing import Cluster, KlammWarning
 from klamm.testing.wire import WireClient
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(params=["klamm", pytest.param("kafka", marks=pytest.mark.soak("starts real Kafka"))])
 def cluster(request, monkeypatch, tmp_path):

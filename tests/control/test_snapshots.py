@@ -17,8 +17,6 @@ from tests.control.test_advance import CONFIG, world_of
 from tests.control.test_requests import frame
 from tests.control.timer_scenarios import HeartbeatMember, join
 
-pytestmark = pytest.mark.slow
-
 BROKERS = [1, pytest.param(3, marks=pytest.mark.soak("a slower variant of a case that CI runs"))]
 
 

@@ -12,8 +12,6 @@ from klamm.testing import Cluster, ClusterError, ControlError
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.members import PROTOCOLS, member, produce, producer_of
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def cluster():

@@ -15,8 +15,6 @@ from tests.coordinators.group_harness import FakePartition, GroupHarness
 from tests.coordinators.streams.streams_harness import StreamsHarness
 from tests.coordinators.streams.test_ownership import Processes
 
-pytestmark = pytest.mark.slow
-
 SEEDS = range(100)
 ACTIONS = ("join", "join", "beat", "beat", "beat", "leave")
 

@@ -14,8 +14,6 @@ from klamm.kproto.formats.group_records import LegacyOffsetCommitKey, LegacyOffs
 from klamm.kproto.records import Record, build_batch
 from tests.coordinators.group_harness import SETTINGS, GroupHarness, result
 
-pytestmark = pytest.mark.slow
-
 
 def filled(groups: int = 3) -> GroupHarness:
     harness = GroupHarness(SETTINGS._replace(load_buffer_size_bytes=1000))

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -23,8 +22,6 @@ from klamm.kproto.formats.group_records import GroupMetadataKey, GroupMetadataVa
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from tests.coordinators.group_harness import SETTINGS, GroupHarness, Member, committed_offsets, subscription
-
-pytestmark = pytest.mark.slow
 
 GROUPS = ("g", "h")
 SEATS = 4

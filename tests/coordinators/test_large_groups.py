@@ -8,8 +8,6 @@ from tests.coordinators.consumer.consumer_harness import Consumer, ConsumerHarne
 from tests.coordinators.group_harness import GroupHarness, Member
 from tests.counting import bytecodes
 
-pytestmark = pytest.mark.slow
-
 
 def rejoining(size: int) -> tuple[GroupHarness, list[Member]]:
     """A stable group in which all members but the last have joined the next generation."""

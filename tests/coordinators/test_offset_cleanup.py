@@ -12,8 +12,6 @@ from klamm.kproto.formats.group_records import OffsetCommitKey
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from tests.coordinators.group_harness import SETTINGS, GroupHarness, committed_offsets, result
 
-pytestmark = pytest.mark.slow
-
 DAY_MS = 86_400_000
 OLD, NEW = b"\x01" * 16, b"\x02" * 16
 Topic = OffsetCommitRequest.OffsetCommitRequestTopic

@@ -22,8 +22,6 @@ from tests.clock import FakeClock
 from tests.coordinators.group_harness import SETTINGS, FakePartition, GroupHarness, committed_offsets
 from tests.counting import bytecodes
 
-pytestmark = pytest.mark.slow
-
 GROUPS = ("g", "long" * 30)
 
 

@@ -15,8 +15,6 @@ from klamm.server.config.broker_config import BrokerConfig
 from tests.coordinators.group_harness import result
 from tests.coordinators.transaction_harness import TransactionHarness
 
-pytestmark = pytest.mark.slow
-
 DAY_MS = 86_400_000
 
 

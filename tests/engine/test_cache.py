@@ -7,8 +7,6 @@ import pytest
 
 from klamm.engine.cache import resolved
 
-pytestmark = pytest.mark.slow
-
 POM = "<project><modelVersion>4.0.0</modelVersion><groupId>test</groupId><artifactId>{}</artifactId><version>1</version>{}</project>"  # noqa: E501
 
 

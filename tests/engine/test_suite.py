@@ -12,7 +12,7 @@ import pytest
 
 from compat.harness.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("its java is a script")]
+pytestmark = pytest.mark.posix("its java is a script")
 
 SUITE = """
 import threading, pytest

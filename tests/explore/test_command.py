@@ -25,7 +25,7 @@ from klamm.testing import Cluster
 from tests.explore import examples
 from tools.docs.explore_picture import GUIDE, PICTURE, write_example
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM and a shell")]
+pytestmark = pytest.mark.posix("its applications need SIGTERM and a shell")
 
 EXPLORE = [sys.executable, "-m", "klamm", "explore"]
 BILLING = ["--", sys.executable, "billing.py"]

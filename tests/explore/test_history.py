@@ -8,8 +8,6 @@ from klamm.control.tracking.timeline import Event
 from klamm.explore.history import add_event, requests_of, timeline_of
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 
 def test_only_a_timeout_and_an_event_count_as_such(monkeypatch):
     monkeypatch.setattr("klamm.testing.hook.prefers_child", True)  # so that the entries must be pickled

@@ -11,8 +11,6 @@ from compat.harness.ports import free_port
 from compat.harness.waiting import wait_until
 from klamm.explore.relay import Relay
 
-pytestmark = pytest.mark.slow
-
 TIMEOUT_S = 10
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.posix("its applications need SIGTERM"), pytest.mark.timeout(300)]
 
 TESTS = """
 import json, sys, threading, time, uuid

@@ -13,8 +13,6 @@ from klamm.kproto.catalog import message_class
 from klamm.kproto.message_summary import TopicNames, errors_in
 from klamm.kproto.schema import Struct
 
-pytestmark = pytest.mark.slow
-
 CASES = [(key, version) for key, api in APIS.items() for version in range(api.low, api.high + 1)]
 WITHOUT = {
     "DescribeLogDirs",  # up to version 2 only the directories, which the request does not name, have errors

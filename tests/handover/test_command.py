@@ -30,8 +30,6 @@ from klamm.system import detached
 from klamm.testing import Cluster, ClusterError
 from tests.cli.test_start_command import started
 
-pytestmark = pytest.mark.slow
-
 MISSING_PROGRAMS = local_nodes.missing_programs
 QUICK = {"broker.heartbeat.interval.ms": 100, "broker.session.timeout.ms": 3000, "offsets.topic.num.partitions": 2}
 

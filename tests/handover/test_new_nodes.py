@@ -29,8 +29,6 @@ from klamm.server.config.unsupported import SIGNED_TOKENS
 from klamm.testing import Cluster
 from tests.cli.test_start_command import started
 
-pytestmark = pytest.mark.slow
-
 PEOPLE = "User:ANONYMOUS;User:CN=Zoë\\, 中"
 
 

@@ -11,8 +11,6 @@ import pytest
 from klamm.metrics import service as metrics
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 PAGE = "text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,*/*;q=0.8"
 JAVA = "text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2"
 FRONT_END = "http://localhost:3000"

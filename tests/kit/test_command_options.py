@@ -1,10 +1,6 @@
 """Tests that `klamm compat run` rejects options that would have no effect."""
 
-import pytest
-
 from tests.cli.test_start_command import run
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_user_requires_a_mechanism():

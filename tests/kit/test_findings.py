@@ -27,8 +27,6 @@ from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.record_encoding import Record
 from klamm.proxy.normalize import RULES, NormalizedNames
 
-pytestmark = pytest.mark.slow
-
 ORDINARY, UNUSUAL = "everyday.produce_and_consume", "produce.bad_records"
 
 

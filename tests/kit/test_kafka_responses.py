@@ -28,7 +28,7 @@ REST = [name for name in SHORT_CASES if name not in SAMPLE]
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("names", [SAMPLE, pytest.param(REST, marks=pytest.mark.slow)], ids=["sample", "rest"])
+@pytest.mark.parametrize("names", [SAMPLE, REST], ids=["sample", "rest"])
 def test_responses_are_those_of_kafka(names):
     """A test is many cases, so that they share a broker and run in the same order with any number of workers."""
     failures = []
@@ -42,7 +42,6 @@ def test_responses_are_those_of_kafka(names):
     assert not failures, "\n".join(failures)
 
 
-@pytest.mark.slow
 def test_every_case_is_recorded():
     assert recording.outdated() == [], f"run `{recording.COMMAND}`"
 

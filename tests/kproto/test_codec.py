@@ -28,8 +28,6 @@ from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest
 from klamm.kproto.schema import MISSING, Field, Message, Struct
 
-pytestmark = pytest.mark.slow
-
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
 NAMES = sorted(path.name.removesuffix(".jsonl.gz") for path in VECTORS.glob("*.jsonl.gz"))
 

@@ -23,9 +23,6 @@ from klamm.kproto.codec_source import ArrayLayouts
 from klamm.kproto.codec_writer import write_uvarint
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.schema import Field, Message, Struct
-from tests.sampling import sampled
-
-pytestmark = pytest.mark.slow
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
 NAMES = [name for name in message_names() if message_class(name).__schema__.versions != (1, 0)]
@@ -235,7 +232,12 @@ def traced() -> Iterator[None]:
     tracemalloc.stop()
 
 
-@pytest.mark.parametrize("name", sampled(NAMES, every=9))
+OTHER_NAMES = pytest.mark.soak("tracing is slow, so CI checks every ninth message")
+
+
+@pytest.mark.parametrize(
+    "name", [name if name in NAMES[::9] else pytest.param(name, marks=OTHER_NAMES) for name in NAMES]
+)
 @pytest.mark.usefixtures("traced")
 def test_memory_is_bounded_by_the_input(name: str) -> None:
     """Full arrays of the smallest elements, and lengths that exceed the data."""

@@ -38,7 +38,6 @@ def written(message: Message, version: int) -> bytes:
 
 
 @pytest.mark.parametrize("name", NAMES)
-@pytest.mark.slow
 def test_they_agree_with_the_usual_ones(name: str) -> None:
     cls = message_class(name)
     for version, data in vectors(name):

@@ -203,7 +203,6 @@ print(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="ru_maxrss is in KB on Linux only")
-@pytest.mark.slow
 def test_bombs_take_no_more_memory_than_the_limit_allows() -> None:
     """Five times 400 MB in at most 20 MB, decompressed with a limit of 4 MB."""
     pytest.importorskip("lz4")

@@ -12,8 +12,6 @@ from klamm.kproto import compression, crc32c_fallback, records
 from klamm.kproto.compression import LZ4, SNAPPY, ZSTD, CompressionError, compress, decompress
 from tests.kproto import without_libraries
 
-pytestmark = pytest.mark.slow
-
 CHANCE = random.Random(1)
 TEXT = b"".join(b"value-%d " % CHANCE.randrange(1000) for _ in range(15_000))
 NOISE = CHANCE.randbytes(140_000)

@@ -17,8 +17,6 @@ from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import SCRATCH_BYTES, FrameReader, SpareBuffers, read_api, read_request_header, response_prefix
 from klamm.kproto.messages.header import RequestHeader, ResponseHeader
 
-pytestmark = pytest.mark.slow
-
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
 LIMIT = 1 << 20
 

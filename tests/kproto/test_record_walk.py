@@ -28,8 +28,6 @@ from klamm.kproto.record_walk import (
 )
 from klamm.kproto.varint import write_varint
 
-pytestmark = pytest.mark.slow
-
 Walk = Callable[..., record_walk.Walked]
 ANY = (-(1 << 63), (1 << 63) - 1)
 """Bounds that allow every timestamp."""

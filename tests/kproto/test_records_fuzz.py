@@ -19,8 +19,6 @@ from klamm.kproto.record_encoding import RecordBases, RecordCursor
 from klamm.kproto.records import Record
 from klamm.kproto.varint import read_varint, read_varlong, write_varint
 
-pytestmark = pytest.mark.slow
-
 LIMIT = 1 << 20
 KAFKAS = [
     bytes.fromhex(json.loads(line)["hex"])

@@ -11,8 +11,6 @@ import pytest
 
 from klamm.kproto import batch_json, compression, records
 
-pytestmark = pytest.mark.slow
-
 LINES: list[dict[str, Any]] = [
     json.loads(line)
     for line in gzip.decompress((Path(__file__).parents[1] / "data" / "batches.jsonl.gz").read_bytes()).splitlines()

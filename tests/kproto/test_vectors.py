@@ -13,8 +13,6 @@ from klamm.kproto.catalog import message_class, message_names
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.json_form import add_unknown_tags, from_json, to_json, unknown_tags
 
-pytestmark = pytest.mark.slow
-
 DATA = Path(__file__).parents[1] / "data"
 VECTORS = sorted((DATA / "vectors").glob("*.jsonl.gz"))
 

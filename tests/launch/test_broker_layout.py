@@ -9,8 +9,6 @@ from klamm.launch.plan import plan_cluster
 from klamm.launch.spec import ClusterSpec
 from klamm.testing.cluster_thread import ClusterThread
 
-pytestmark = pytest.mark.slow
-
 FREE = "PLAINTEXT://127.0.0.1:0"
 LOGIN = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_ann="tea";'
 

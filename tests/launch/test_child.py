@@ -20,8 +20,6 @@ from klamm.system import processes
 from tests.launch.parts import broker_of, size_of
 from tests.served_node import started_node
 
-pytestmark = pytest.mark.slow
-
 
 async def test_calls_of_any_size_succeed_and_failures_reach_the_caller(monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(Path(__file__).parents[2]))

@@ -21,8 +21,6 @@ from klamm.metadata.snapshot_file import decode_snapshot
 from klamm.metadata.storage_format import StorageError
 from klamm.server.config.values import ConfigError
 
-pytestmark = pytest.mark.slow
-
 AUTO_JOIN = "controller.quorum.auto.join.enable"
 
 

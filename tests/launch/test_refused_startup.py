@@ -36,7 +36,7 @@ from klamm.server.config.values import ConfigError
 from klamm.system.addresses import PORT_MAX
 from klamm.testing import Cluster, ClusterError
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("a locked file cannot be read")]
+pytestmark = pytest.mark.posix("a locked file cannot be read")
 
 METADATA = "__cluster_metadata-0"
 SEGMENT = "00000000000000000000.log"

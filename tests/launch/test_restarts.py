@@ -22,8 +22,6 @@ from klamm.testing import Cluster, ClusterError
 from tests.cli.test_start_command import started
 from tests.launch.test_directories import assert_refused, contents
 
-pytestmark = pytest.mark.slow
-
 DYNAMIC = {"kraft.version": 1}
 
 

@@ -8,8 +8,6 @@ from compat.features.commands.in_process import klamm
 from klamm.launch.seed_file import read_seed
 from klamm.testing import Cluster, ClusterError
 
-pytestmark = pytest.mark.slow
-
 HEADERS = [{"name": "h", "value": None}, {"name": "h", "value": {"base64": "/w=="}}]
 COMMON = {"topic": "t", "partition": 2, "timestamp": 1000, "key": {"base64": "AP8="}, "headers": HEADERS}
 ROWS = [COMMON | {"offset": 0, "value": "a\u2028b"}, COMMON | {"offset": 1, "value": None}]

@@ -11,8 +11,6 @@ from klamm.metadata.image.image import EMPTY
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.settings import Settings
 
-pytestmark = pytest.mark.slow
-
 FIRST_CLUSTER = """
 import gc, sys
 

@@ -23,7 +23,7 @@ from klamm.kproto.messages.list_partition_reassignments import (
 )
 from tests.launch.first_requests import first_requests
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("it has other modules, and no limit of descriptors")]
+pytestmark = pytest.mark.posix("it has other modules, and no limit of descriptors")
 
 MODULES_MAX = {"response": 269, "produced": 282, "consumed": 343}
 """Of klamm, for `klamm start`. Before you raise one, try to import the new module where it is first needed."""

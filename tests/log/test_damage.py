@@ -17,8 +17,6 @@ from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.producers import producer_snapshot
 from tests.log.conftest import LogHarness
 
-pytestmark = pytest.mark.slow
-
 CORPUS = Path(__file__).parents[1] / "data" / "damage" / "corpus.jsonl.xz"
 DIRECTORY = "/data/d-0"
 LINES = lzma.decompress(CORPUS.read_bytes()).decode().splitlines()

@@ -16,8 +16,6 @@ from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.system.calls import SYSTEM
 
-pytestmark = pytest.mark.slow
-
 DISKS: dict[str, Callable[[], Disk]] = {
     "real": RealDisk,
     "memory": MemoryDisk,

@@ -17,8 +17,6 @@ from klamm.log.disk.log_dir import TryLater
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.partition_log import PartitionLog
 
-pytestmark = pytest.mark.slow
-
 ID = b"\x11" * 16
 KEY = "t", 0
 PATHS = "/a", "/b", "/c"

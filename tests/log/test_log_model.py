@@ -9,8 +9,6 @@ import pytest
 from klamm.kproto import records
 from klamm.log.partition.validation import COORDINATOR
 
-pytestmark = pytest.mark.slow
-
 
 class Batch(NamedTuple):
     first: int

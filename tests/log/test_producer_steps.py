@@ -16,8 +16,6 @@ from klamm.log.producers.producer_state import ProducerState
 from tests.deferred_io import DeferredIo
 from tests.log.test_aborted_reads import end
 
-pytestmark = pytest.mark.slow
-
 PRODUCERS = 4
 TRANSACTIONAL = 9
 

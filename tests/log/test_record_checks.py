@@ -13,8 +13,6 @@ from klamm.kproto.varint import write_varint
 from klamm.log.partition import record_checks, timestamps
 from klamm.log.partition.record_checks import InvalidRecords
 
-pytestmark = pytest.mark.slow
-
 LONG_AGO = 1_600_000_000_000
 
 

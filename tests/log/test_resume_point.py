@@ -20,8 +20,6 @@ from tests.counting import bytecodes
 from tests.deferred_io import DeferredIo
 from tests.log.conftest import LogHarness
 
-pytestmark = pytest.mark.slow
-
 CONFIG = {"index.interval.bytes": 300}
 
 

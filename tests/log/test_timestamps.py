@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,8 +12,6 @@ from klamm.kproto.records import Record, build_batch
 from klamm.log.log_config import INT64_MAX
 from klamm.log.partition import timestamps
 from tests.log.conftest import LogHarness
-
-pytestmark = pytest.mark.slow
 
 CONFIG = {
     "internal.segment.bytes": 1500,

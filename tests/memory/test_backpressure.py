@@ -35,8 +35,6 @@ from klamm.system.stream import WRITE_BUFFER_BYTES
 from tests.server.network.test_connection import METADATA, FakeServer, frame, listening
 from tests.server.security.test_sasl_listener import broker
 
-pytestmark = pytest.mark.slow
-
 TLS = Path(__file__).parent.parent / "data/tls"
 LARGE = bytes(500_000)
 GET = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n"

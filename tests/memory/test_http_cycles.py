@@ -19,7 +19,7 @@ from klamm.rest.api import _OPERATIONS as REST_ROUTES
 from klamm.testing.wire import WireClient
 from tests.garbage import probed
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("the cycles inside its event loop have not been examined")]
+pytestmark = pytest.mark.posix("the cycles inside its event loop have not been examined")
 
 SCHEMAS = {
     "AVRO": '{"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}',

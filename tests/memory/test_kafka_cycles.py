@@ -26,7 +26,7 @@ from tests.garbage import ROOT, Probed, probed
 from tests.kit.test_kafka_responses import SHORT_CASES
 from tests.server.network.test_every_version import sample
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("the cycles inside its event loop have not been examined")]
+pytestmark = pytest.mark.posix("the cycles inside its event loop have not been examined")
 
 START = ["start", "--memory", "--port", "0", "--topic", "t", "--control", "0", "--log-level", "error"]
 

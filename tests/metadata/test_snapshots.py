@@ -19,8 +19,6 @@ from klamm.metadata.snapshot_file import find_snapshots
 from klamm.metadata.snapshots import SnapshotSettings
 from klamm.metadata.storage_format import StorageError
 
-pytestmark = pytest.mark.slow
-
 DIRECTORY = "/data/__cluster_metadata-0"
 NEVER = SnapshotSettings(record_bytes=1 << 60, interval_ms=0)
 

@@ -21,8 +21,6 @@ from tests.observations.clients import (
     take,
 )  # fmt: skip
 
-pytestmark = pytest.mark.slow
-
 
 def in_console(console):
     return console.get("observations")["observations"]

@@ -11,8 +11,6 @@ from compat.harness.waiting import wait_until
 from klamm.observations import commits
 from tests.observations.clients import commit, consumer, fill, kinds, observed, take
 
-pytestmark = pytest.mark.slow
-
 LOW = ["commit-too-low"]
 
 

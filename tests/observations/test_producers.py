@@ -3,7 +3,6 @@
 import asyncio
 from contextlib import suppress
 
-import pytest
 from aiokafka import AIOKafkaProducer
 from confluent_kafka import KafkaException
 from kafka import KafkaProducer
@@ -11,8 +10,6 @@ from kafka import KafkaProducer
 from klamm.observations import producers
 from klamm.testing import Cluster
 from tests.observations.clients import kinds, new_producer, observed, send
-
-pytestmark = pytest.mark.slow
 
 
 def send_with_aiokafka(cluster, count, **arguments):

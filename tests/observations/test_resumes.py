@@ -8,8 +8,6 @@ from kafka import TopicPartition as Partition
 from compat.harness.waiting import wait_until
 from tests.observations.clients import commit, consumer, fill, kinds, observed, take
 
-pytestmark = pytest.mark.slow
-
 
 def has_fetched(cluster, client, offset):
     client.poll(0.01)

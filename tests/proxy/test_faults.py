@@ -22,8 +22,6 @@ from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.testing.wire import WireClient
 from tests.proxy.conftest import Running, Starting
 
-pytestmark = pytest.mark.slow
-
 LIST_GROUPS = ListGroupsRequest(states_filter=[], types_filter=[])
 
 

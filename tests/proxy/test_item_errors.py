@@ -33,8 +33,6 @@ from klamm.testing.wire import WireClient
 from tests.control import members
 from tests.proxy.conftest import Running
 
-pytestmark = pytest.mark.slow
-
 INJECTED, SERVED = errors.UNSUPPORTED_FOR_MESSAGE_FORMAT, errors.SECURITY_DISABLED
 ERROR = f"do=error,error={INJECTED}"
 SMALL = {"offsets.topic.num.partitions": 1, "share.coordinator.state.topic.num.partitions": 1}

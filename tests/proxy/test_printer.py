@@ -20,8 +20,6 @@ from klamm.proxy.printer import Printer
 from tests.clock import FakeClock
 from tests.proxy.test_addresses import full
 
-pytestmark = pytest.mark.slow
-
 TOPIC_ID = bytes(15) + b"\x07"
 
 

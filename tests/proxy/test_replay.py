@@ -25,8 +25,6 @@ from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.proxy.conftest import Running
 
-pytestmark = pytest.mark.slow
-
 
 def session(address: str) -> None:
     """Run an idempotent producer and a consumer group with one member."""

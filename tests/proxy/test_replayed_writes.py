@@ -16,8 +16,6 @@ from klamm.proxy import replay
 from klamm.proxy.secrets import hide_secrets
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 
 def recorded(proxied, path, operation):
     """Run a client operation through a proxy, and write its trace."""

@@ -13,8 +13,6 @@ from klamm.schemas.protobuf.kind import ProtobufSchema
 from tests.coordinators.group_harness import FakePartition
 from tests.registry.recorded import Registry, comparable, rows
 
-pytestmark = pytest.mark.slow
-
 REQUESTS = list(rows("former-requests"))
 BY_SUBJECT = {row["subject"]: row for row in REQUESTS}
 NORMALIZE = "?normalize=true"

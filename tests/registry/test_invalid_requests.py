@@ -11,8 +11,6 @@ import pytest
 from klamm.http.message import Request
 from tests.registry.recorded import Registry, rows
 
-pytestmark = pytest.mark.slow
-
 JUNK = (None, 0, -1, 1.5, 2**70, True, "", "x", "\ud800", "\0", "latest", [], {}, [None], {"a": 1}, {"type": None})
 FILES = ("errors", "references", "walk", "canonical", "contracts", "config", "mode", "associations")
 

@@ -16,8 +16,6 @@ from klamm.schemas.kinds import parse
 from tests.counting import bytecodes
 from tests.registry.recorded import Registry
 
-pytestmark = pytest.mark.slow
-
 P3 = 'syntax = "proto3"; '
 
 

@@ -10,8 +10,6 @@ import pytest
 
 from tests.registry.recorded import DATA, Registry, play, rows
 
-pytestmark = pytest.mark.slow
-
 NAMES = sorted(path.name.removeprefix("api-").removesuffix(".jsonl.gz") for path in DATA.glob("api-*.gz"))
 
 

@@ -7,16 +7,12 @@ import json
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-import pytest
-
 from klamm.http.client import HttpClient
 from klamm.http.message import Request
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
 from tests.sim import registrations
 from tests.sim.machines.loop import SimClock
 from tests.sim.registrations import PORT, RegistryWorld
-
-pytestmark = pytest.mark.slow
 
 
 class Nodes(RegistryWorld):

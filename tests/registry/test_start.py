@@ -20,8 +20,6 @@ from compat.harness.waiting import wait_until_ready
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.testing.wire import WireClient
 
-pytestmark = pytest.mark.slow
-
 KLAMM = [sys.executable, "-m", "klamm", "start"]
 
 

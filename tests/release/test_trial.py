@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from compat.kit.differential.comparing import Difference
 from compat.recording.release import trial
 
@@ -21,7 +19,6 @@ def test_only_differences_from_both_releases_count() -> None:
     assert list(trial.shared(new, [])) == []
 
 
-@pytest.mark.slow
 def test_failing_tests_are_named(tmp_path: Path) -> None:
     suite = tmp_path / "test_some.py"
     suite.write_text("def test_good():\n    pass\ndef test_bad():\n    assert 1 == 2, 'not equal'\n")

@@ -21,8 +21,6 @@ from klamm.server.config.definitions import definitions
 from klamm.server.config.keys import ConfigKey, at_least, between
 from tests.release.corpora import store, tables
 
-pytestmark = pytest.mark.slow
-
 COPIED = (
     "pyproject.toml", "klamm/kproto", "klamm/metadata/features.py", "klamm/server/config/tables",
     "klamm/server/config/manual", "klamm/server/network/api_table.py",

@@ -18,8 +18,6 @@ from klamm.system import real_time
 from klamm.testing import Cluster
 from tests.control.members import member, produce
 
-pytestmark = pytest.mark.slow
-
 ACL = {
     "resource_type": "TOPIC", "resource_name": "a&b ", "pattern_type": "PREFIXED", "principal": "User:ann",
     "host": "*", "operation": "READ", "permission": "ALLOW",

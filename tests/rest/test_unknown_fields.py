@@ -7,8 +7,6 @@ import pytest
 from klamm.testing import Cluster
 from tests.console.running import Console
 
-pytestmark = pytest.mark.slow
-
 SCHEMA = {"type": "record", "name": "Order", "fields": [{"name": "item", "type": "int"}]}
 
 

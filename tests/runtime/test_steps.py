@@ -16,8 +16,6 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Pace, Scheduler, Work, in_parts, run_to_completion
 from tests.clock import FakeClock
 
-pytestmark = pytest.mark.slow
-
 
 class SlowClock(FakeClock):
     """A clock that advances by 3 ms with each reading."""

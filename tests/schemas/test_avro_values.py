@@ -14,8 +14,6 @@ from klamm.schemas.budget import TooMuchWorkError
 from klamm.schemas.kinds import parse
 from tests.schemas.converting import Converter, logical, record
 
-pytestmark = pytest.mark.slow
-
 DECIMAL = logical("bytes", "decimal", precision=20, scale=2)
 DATE, MILLIS = logical("int", "date"), logical("long", "timestamp-millis")
 EVENTS = [record("Created", id="int"), record("Cancelled", id="int")]

@@ -11,8 +11,6 @@ from klamm.schemas.json_schema.kind import JsonSchema, parse
 from klamm.schemas.parsed import InvalidSchemaError, Referenced
 from tests.registry.recorded import rows
 
-pytestmark = pytest.mark.slow
-
 
 def schema(tree: Any, *referenced: Referenced) -> JsonSchema:
     return parse(tree if isinstance(tree, str) else json.dumps(tree), referenced, True)

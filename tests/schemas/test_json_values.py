@@ -9,8 +9,6 @@ from klamm.schemas.budget import TooMuchWorkError
 from klamm.schemas.exact_json import is_json, json_bytes, read_exact, without_spaces, write_exact
 from tests.schemas.converting import Converter
 
-pytestmark = pytest.mark.slow
-
 NEWEST = {"$schema": "https://json-schema.org/draft/2020-12/schema"}
 TEXT = '[12345678901234567.89,1e400,-0,0.10,1E+2,{"é\\n":[null,true,{}]},"\\ud800",' + "9" * 5000 + "]"
 

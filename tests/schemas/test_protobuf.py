@@ -13,8 +13,6 @@ from klamm.schemas.protobuf.parser import parse_proto
 from klamm.schemas.protobuf.text import proto_text
 from tests.registry.recorded import rows
 
-pytestmark = pytest.mark.slow
-
 EVERYTHING = """syntax = "proto2";
 package a.b;
 

@@ -11,8 +11,6 @@ from klamm.kproto.codec_writer import write_uvarint
 from klamm.schemas.budget import TooMuchWorkError
 from tests.schemas.converting import Converter
 
-pytestmark = pytest.mark.slow
-
 G = "google.protobuf"
 URL = b"type.googleapis.com/I".hex()
 

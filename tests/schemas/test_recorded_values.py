@@ -7,8 +7,6 @@ from klamm.schemas.exact_json import read_exact, write_exact
 from klamm.schemas.kinds import codecs, parse
 from tests.registry.recorded import rows
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(("kind", "share"), [("AVRO", 1), ("PROTOBUF", 1), ("JSON", 0.85)])
 def test_examples_can_be_sent_and_shown(kind, share):

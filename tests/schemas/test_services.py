@@ -35,8 +35,6 @@ from hypothesis import strategies as st
 from klamm.testing import Cluster
 from tests.schemas.converting import logical, record
 
-pytestmark = pytest.mark.slow
-
 with warnings.catch_warnings(action="ignore"):  # of the libraries that it imports
     from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
     from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer

@@ -23,8 +23,6 @@ from tests.server.config.quiet_world import World, run
 from tests.sim.machines.cluster import BROKER_PORT
 from tests.sim.machines.loop import SimClock
 
-pytestmark = pytest.mark.slow
-
 KINDS = {"consumer": consumer, "share": share, "streams": streams}
 GROUP = 32
 AT_ONCE_MS = 110

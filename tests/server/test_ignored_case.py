@@ -25,8 +25,6 @@ from klamm.server.node import Node
 from tests.served_node import ServedNode
 from tests.server.test_lost_data import files
 
-pytestmark = pytest.mark.slow
-
 
 class CaselessDisk:
     """A disk that preserves the case of names but ignores it in lookups."""

@@ -15,7 +15,7 @@ from klamm.metadata.storage_format import StorageError
 from klamm.server.node import Node
 from tests.server.replication.test_log_dir_failure import append, create, in_directory, partition, start
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("a path in memory would get a drive")]
+pytestmark = pytest.mark.posix("a path in memory would get a drive")
 
 ACCEPT = "/first/klamm.accept-loss"
 METADATA = "/first/__cluster_metadata-0"

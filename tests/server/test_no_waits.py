@@ -20,8 +20,6 @@ from tests.server.config.test_share_group_effects import join
 from tests.sim.machines.cluster import BROKER_PORT, COMBINED
 from tests.sim.machines.loop import SimClock
 
-pytestmark = pytest.mark.slow
-
 WAIT_MS = 2000
 SMALL = {"offsets.topic.num.partitions": "1", "share.coordinator.state.topic.num.partitions": "1"}
 

@@ -22,8 +22,6 @@ from klamm.system import real_time
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
-pytestmark = pytest.mark.slow
-
 GREETING = ApiVersionsRequest(client_software_name="a", client_software_version="1")
 
 

@@ -10,7 +10,7 @@ from klamm.log.disk.memory_disk import MemoryDisk
 from tests.server.replication.test_log_dir_failure import start
 from tests.server.test_lost_data import METADATA, SEGMENT, ends, filled, refused
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("a path in memory would get a drive")]
+pytestmark = pytest.mark.posix("a path in memory would get a drive")
 
 
 async def test_an_unreadable_snapshot_does_not_replace_the_log() -> None:

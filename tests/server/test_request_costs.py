@@ -21,8 +21,6 @@ from tests.counting import Meter
 from tests.server.hot_requests import Scenarios
 from tests.server.read_events import plain_node
 
-pytestmark = pytest.mark.slow
-
 BOUNDS = {
     ("fetch", 4): (1050, 1900),
     ("fetch", 17): (1050, 1900),

@@ -15,8 +15,6 @@ from klamm.server import restart_preparation
 from klamm.server.restart_preparation import QUIET_BYTES, RestartPreparation
 from tests.log.conftest import LogHarness
 
-pytestmark = pytest.mark.slow
-
 
 class Prepared:
     """A compacted log with a cleaner, and the periodic check."""

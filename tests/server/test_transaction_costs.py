@@ -20,8 +20,6 @@ from tests.counting import Meter
 from tests.server.read_events import plain_node
 from tests.server.transaction_requests import TransactionScenarios
 
-pytestmark = pytest.mark.slow
-
 SETTINGS = {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
 ROUNDS = 10
 BOUNDS = {

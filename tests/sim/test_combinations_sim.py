@@ -23,8 +23,6 @@ from tests.sim.mixed.worker import OFFSETS, request
 from tests.sim.mixed.world import MixedWorld
 from tests.sim.world import LAYOUTS
 
-pytestmark = pytest.mark.slow
-
 SETTINGS = {
     "min.insync.replicas": "2",
     "offsets.topic.num.partitions": "1",

@@ -17,8 +17,6 @@ from tests.sim.mixed.operations.offsets import GROUP_ERRORS
 from tests.sim.mixed.worker import OFFSETS, request
 from tests.sim.test_combinations_sim import Scenario
 
-pytestmark = pytest.mark.slow
-
 
 def ask(world, api, **fields):
     return world.judge.ask_coordinator(OFFSETS, "g", request(api, **fields))

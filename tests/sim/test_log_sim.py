@@ -16,8 +16,6 @@ from tests.sim.bugs.log import INJECTED_BUGS
 from tests.sim.log import LIVES_PER_SEED, Failed, run_rounds, run_seed
 from tests.sim.models.log import World
 
-pytestmark = pytest.mark.slow
-
 SEED = int(os.environ.get("KLAMM_SIM_SEED", "1000"))
 """Where the share begins. Another one by KLAMM_SIM_SEED."""
 SHARES = 5

@@ -20,8 +20,6 @@ from tests.sim.clients.client import Client
 from tests.sim.faults.restarts import Voters, end, until
 from tests.sim.machines.cluster import CLUSTER_ID, DATA, MORE_DATA, Machine, SimCluster
 
-pytestmark = pytest.mark.slow
-
 PARTITION = f"{DATA}/t-0"
 NO_ELR = {"eligible.leader.replicas.version": 0}
 

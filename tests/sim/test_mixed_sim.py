@@ -15,7 +15,7 @@ from tests.sim.checks.history import Violation
 from tests.sim.mixed.coverage import NOT_SENT, Coverage, required_names
 from tests.sim.mixed.world import OPERATIONS
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("a path in memory would get a drive")]
+pytestmark = pytest.mark.posix("a path in memory would get a drive")
 
 SEEDS = 80
 SEEDS_PER_TEST = 20

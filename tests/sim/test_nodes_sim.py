@@ -24,8 +24,6 @@ from klamm.metadata.image.image import MetadataImage
 from tests.sim import nodes
 from tests.sim.bugs.nodes import INJECTED_BUGS, injected_bug, layout_of
 
-pytestmark = pytest.mark.slow
-
 KEPT = tomllib.loads(Path(__file__).with_name("seeds.toml").read_text())
 COMMAND = "python -m tests.sim.nodes --workload steady --seeds 1"
 PARTS = 5

@@ -14,8 +14,6 @@ import pytest
 from tests.sim import replication
 from tests.sim.bugs.replication import INJECTED_BUGS, injected_bug
 
-pytestmark = pytest.mark.slow
-
 KEPT = tomllib.loads(Path(__file__).with_name("replication_seeds.toml").read_text())["seeds"]
 SHARE = 60
 SEED = int(os.environ.get("KLAMM_SIM_SEED", "0"))

@@ -25,7 +25,7 @@ from tests.sim.sanitizers import run_sanitized
 from tests.sim.shortcut import NOW_MS
 
 SEED = int(os.environ.get("KLAMM_SIM_SEED", "0"))
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not native.IS_ON, reason="klamm has no native part")]
+pytestmark = pytest.mark.skipif(not native.IS_ON, reason="klamm has no native part")
 
 
 class Warm(shortcut.Run):

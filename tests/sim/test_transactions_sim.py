@@ -15,12 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.sampling import sampled
 from tests.sim import applications, controls, groups, registrations, resets, shares, transactions
 from tests.sim.bugs.transactions import INJECTED_BUGS, injected_bug
 from tests.sim.checks.history import Violation
-
-pytestmark = pytest.mark.slow
 
 KEPT = tomllib.loads(Path(__file__).with_name("seeds.toml").read_text())
 CAUGHT: dict[str, tuple[str, int, int]] = {
@@ -81,7 +78,7 @@ def failing(program: str, seeds: Iterable[int]) -> str:
 
 
 @pytest.mark.parametrize("program", WORLDS)
-@pytest.mark.parametrize("number", sampled(range(2), every=2))
+@pytest.mark.parametrize("number", [0, pytest.param(1, marks=pytest.mark.soak("more seeds"))])
 def test_seeds(program: str, number: int) -> None:
     assert failing(program, [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
 

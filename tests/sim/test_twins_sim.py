@@ -9,7 +9,7 @@ from tests.log.cleaner.generated_logs import without_native_code
 from tests.log.cleaner.test_rules import batch, clean
 from tests.sim import twins
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not native.IS_ON, reason="klamm has no native part")]
+pytestmark = pytest.mark.skipif(not native.IS_ON, reason="klamm has no native part")
 
 
 @pytest.mark.parametrize("check", twins.CHECKS, ids=lambda check: check.__name__)

@@ -5,7 +5,7 @@ import pytest
 
 from klamm.system.foreground import run_in_foreground
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("Windows has no process groups")]
+pytestmark = pytest.mark.posix("Windows has no process groups")
 
 
 def test_the_signal_handlers_are_restored_if_the_command_cannot_start(tmp_path):

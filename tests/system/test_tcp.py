@@ -299,7 +299,6 @@ async def test_the_task_outlives_errors(without_readers, monkeypatch):
     await listening.close()
 
 
-@pytest.mark.slow
 @pytest.mark.posix("only uvloop closes a socket twice")
 def test_a_connection_is_closed_once_after_gevent_has_replaced_sockets(monkeypatch):
     uvloop = pytest.importorskip("uvloop")

@@ -20,8 +20,6 @@ from klamm.system import tls_layer
 from klamm.system.stream import WRITE_BUFFER_BYTES, Stream
 from tests.counting import Meter
 
-pytestmark = pytest.mark.slow
-
 _PAUSED = 1
 
 

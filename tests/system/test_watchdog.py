@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("Windows has no watchdog")]
+pytestmark = pytest.mark.posix("Windows has no watchdog")
 
 KILLED_STARTER = """
 import os, subprocess, sys

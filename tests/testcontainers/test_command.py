@@ -15,7 +15,7 @@ from docker.errors import APIError
 from compat.harness.waiting import wait_until
 from tests.testcontainers.conftest import command, port_of, running
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("the endpoint is a Unix socket")]
+pytestmark = pytest.mark.posix("the endpoint is a Unix socket")
 
 
 def run(*words, **variables):

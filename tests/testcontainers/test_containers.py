@@ -19,8 +19,6 @@ from klamm.presets.certificates import certificates
 from tests.system.test_tcp import needs_ipv6
 from tests.testcontainers.conftest import copy, port_of
 
-pytestmark = pytest.mark.slow
-
 SCRIPT = "/tmp/start.sh"
 WAITS_FOR_SCRIPT = ["sh", "-c", f"while [ ! -f {SCRIPT} ]; do sleep 0.1; done; {SCRIPT}"]
 TOOL = "--bootstrap-server localhost:9093"

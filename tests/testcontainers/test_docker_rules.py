@@ -21,7 +21,7 @@ from tests.testcontainers.conftest import command, port_of, running
 from tests.testcontainers.test_containers import http, wait_for_log
 from tests.testcontainers.test_real_engine import engine  # noqa: F401
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("the endpoint is a Unix socket")]
+pytestmark = pytest.mark.posix("the endpoint is a Unix socket")
 
 IDLE = "sleep infinity"
 

@@ -17,8 +17,6 @@ from tests.launch.test_refused_startup import make_zookeeper_folder, unchanged
 from tests.testcontainers.conftest import port_of, running
 from tests.testcontainers.test_containers import deliver, kafka, settings_for, wait_for_log, why_it_fails
 
-pytestmark = pytest.mark.slow
-
 ID = "MkU3OEVBNTcwNTJENDM2Qk"
 APACHE_FILE = "/mnt/shared/config/server.properties"
 BITNAMI_FILE = "/bitnami/kafka/config/server.properties"

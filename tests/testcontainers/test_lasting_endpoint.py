@@ -17,7 +17,7 @@ from compat.harness.waiting import wait_until
 from tests.testcontainers.conftest import Endpoint, port_of
 from tests.testcontainers.test_containers import deliver, kafka, settings_for, values
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("the endpoint is a Unix socket")]
+pytestmark = pytest.mark.posix("the endpoint is a Unix socket")
 
 
 class Client(Endpoint):

@@ -14,7 +14,7 @@ from docker import errors
 from klamm.testcontainers.real_engine import find_address
 from tests.testcontainers.conftest import port_of, running
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("the endpoint is a Unix socket")]
+pytestmark = pytest.mark.posix("the endpoint is a Unix socket")
 
 
 class Handler(BaseHTTPRequestHandler):

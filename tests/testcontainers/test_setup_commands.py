@@ -9,8 +9,6 @@ import pytest
 from compat.harness.waiting import wait_until
 from tests.testcontainers.conftest import copy, port_of
 
-pytestmark = pytest.mark.slow
-
 REDPANDA = "docker.io/redpandadata/redpanda:v24.1.2"
 SERVER = "--bootstrap-server localhost:9093"
 

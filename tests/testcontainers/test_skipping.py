@@ -12,7 +12,7 @@ from tests.testcontainers.conftest import running
 from tests.testcontainers.test_containers import why_it_fails
 from tests.testcontainers.test_real_engine import engine  # noqa: F401
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("the endpoint is a Unix socket")]
+pytestmark = pytest.mark.posix("the endpoint is a Unix socket")
 REGISTRY = "confluentinc/cp-schema-registry"
 
 

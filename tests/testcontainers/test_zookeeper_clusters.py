@@ -9,8 +9,6 @@ from compat.harness.waiting import wait_until
 from tests.testcontainers.conftest import running
 from tests.testcontainers.test_containers import deliver, wait_for_log, why_it_fails
 
-pytestmark = pytest.mark.slow
-
 
 class Brokers:
     """Creates brokers as a Compose file does. Each keeps its port and its folder when it is created again."""

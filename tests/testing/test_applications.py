@@ -19,8 +19,6 @@ from confluent_kafka import Consumer
 from compat.harness.waiting import wait_until
 from klamm.testing import ApplicationError, Cluster
 
-pytestmark = pytest.mark.slow
-
 HOUR = 3600
 WORKER = """
 import os, signal, sys, time

@@ -12,8 +12,6 @@ from klamm.testing import Cluster, ClusterError
 from klamm.testing.cluster_thread import ClusterThread
 from klamm.testing.threads import Cancellation
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("has_host", [False, True])
 def test_a_cancelled_wait_ends(monkeypatch, has_host):

@@ -12,8 +12,6 @@ from typing import NamedTuple
 
 import pytest
 
-pytestmark = pytest.mark.slow
-
 
 class Check(NamedTuple):
     """A call whose result klamm checks later, what the test does meanwhile, and a text in klamm's complaint."""

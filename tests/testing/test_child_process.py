@@ -12,8 +12,6 @@ from compat.harness.waiting import wait_until
 from klamm.log.disk.disk import ReadOnlyDisk
 from klamm.testing import Cluster, ClusterError
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.posix("it has no ps")
 def test_settings_come_neither_from_the_environment_nor_by_the_command_line(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -16,8 +16,6 @@ from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.testing import Cluster, ClusterError
 from klamm.testing.wire import WireClient
 
-pytestmark = pytest.mark.slow
-
 
 def round_trip(servers: str, topic: str) -> None:
     producer = KafkaProducer(bootstrap_servers=servers)

@@ -48,7 +48,6 @@ def test_the_quick_rows_have_all_pairs():
     [*PAIRS, *(pytest.param(row, marks=pytest.mark.soak("CI runs all pairs")) for row in MATRIX)],
     ids=lambda on: "-".join(sorted(on)),
 )
-@pytest.mark.slow
 def test_combination(on, tmp_path):
     values = {"brokers": 3, "controllers": 1, "data_dir": tmp_path, "secure": "tls,scram,acl"}
     values["features"] = {"share.version": 0, "metadata.version": 27}

@@ -11,8 +11,6 @@ from kafka.errors import InvalidRecordError
 
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("options", [{}, {"brokers": 2, "process": True}], ids=str)
 def test_every_way_to_a_leader(options):

@@ -10,8 +10,6 @@ from klamm.log.disk.disk import RealDisk
 from klamm.runtime.io_thread import LanesIo, ThreadIo
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 
 def open_files(folder):
     if not os.path.isdir("/proc/self/fd"):

@@ -11,8 +11,6 @@ from compat.harness.waiting import wait_until
 from klamm.control.call import ControlledCluster
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 SOON = {"timeout": 0.1}
 
 

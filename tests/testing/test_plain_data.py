@@ -11,8 +11,6 @@ from klamm.launch.spec import ClusterSpec
 from klamm.testing import Cluster
 from tests.control.members import produce
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize("options", [{}, {"process": True, "brokers": 2}])
 def test_plain_data(options):

@@ -16,8 +16,6 @@ from klamm.testing import Cluster
 from klamm.testing.plugin import _Watcher
 from klamm.testing.wire import WireClient
 
-pytestmark = pytest.mark.slow
-
 TESTS = """
 import sys
 

@@ -19,8 +19,6 @@ from klamm.kproto.records import build_batch
 from klamm.testing import Cluster, ClusterError
 from klamm.testing.wire import WireClient
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(
     ("secure", "brokers"), [("scram", 1), ("tls,plain,acl", 1), ("mtls", 1), ("oauth", 1), ("tls,scram,acl", 2)]

@@ -20,8 +20,6 @@ from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.testing import Cluster, ClusterError
 from klamm.testing.wire import WireClient
 
-pytestmark = pytest.mark.slow
-
 
 def isr(cluster: Cluster, topic: str) -> list[int]:
     """The in-sync replicas of partition 0, ascending."""

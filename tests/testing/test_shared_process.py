@@ -29,8 +29,6 @@ from klamm.testing import Cluster, ClusterError, cluster_thread
 from klamm.testing.wire import WireClient
 from tests.testing.clients import use
 
-pytestmark = pytest.mark.slow
-
 needs_posix = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no fork and no limit of descriptors")
 forks = pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")
 SMALL = {"offsets.topic.num.partitions": 1, "group.initial.rebalance.delay.ms": 5}

@@ -26,8 +26,6 @@ from klamm.testing import Cluster, ClusterError, ControlError, KlammWarning
 from klamm.testing.embedding import shared
 from klamm.testing.embedding.starting import parse_options
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def slow_start(monkeypatch):

@@ -7,7 +7,7 @@ import pytest
 from compat.features.commands.in_process import klamm
 from klamm.testing import Cluster
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")]
+pytestmark = pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
 
 
 @pytest.fixture(scope="module")

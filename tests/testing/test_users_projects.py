@@ -10,7 +10,6 @@ import pytest
 
 HERE = Path(__file__).parent
 PYTEST = ("-m", "pytest")
-pytestmark = pytest.mark.slow
 
 
 def run(folder, *options, launcher=PYTEST):

@@ -18,8 +18,6 @@ from compat.harness.waiting import wait_until
 from klamm.testing import ApplicationError, Cluster, KlammWarning
 from tests.control.members import PROTOCOLS, member
 
-pytestmark = pytest.mark.slow
-
 SHARED = Path(__file__).parents[2] / "clients/go/testdata"
 RECORDING = """
 import json

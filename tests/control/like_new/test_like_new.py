@@ -20,8 +20,6 @@ from tests.control.like_new.changes import change_everything
 from tests.control.like_new.readings import read_everything
 from tests.control.like_new.visitor import Visitor
 
-pytestmark = pytest.mark.slow
-
 CONFIG = {
     "delegation.token.secret.key": "secret",
     "max.incremental.fetch.session.cache.slots": changes.FETCH_SESSIONS,

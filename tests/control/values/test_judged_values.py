@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from klamm.testing import Cluster
 from tests.control.values import judges
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("two_hours_east")]
+pytestmark = pytest.mark.usefixtures("two_hours_east")
 
 SEEDS = st.integers(0, 2**32)
 

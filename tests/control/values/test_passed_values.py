@@ -16,7 +16,6 @@ from klamm.testing import Cluster, ControlError, ControlTimeoutError, KlammWarni
 from tests.schemas.converting import Converter, logical, record
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.usefixtures("two_hours_east"),
     pytest.mark.filterwarnings("error::klamm.testing.KlammWarning"),
 ]

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto import errors
 from tests.coordinators.consumer.consumer_harness import Consumer, ConsumerHarness
-
-pytestmark = pytest.mark.slow
 
 FENCED = (errors.FENCED_MEMBER_EPOCH, errors.UNKNOWN_MEMBER_ID, errors.GROUP_ID_NOT_FOUND)
 TOPICS = (["t"], ["u"], ["t", "u"])

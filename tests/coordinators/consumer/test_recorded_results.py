@@ -23,8 +23,6 @@ from klamm.patterns.automaton import compile_pattern
 from klamm.patterns.char_classes import PatternError
 from klamm.runtime.steps import run_to_completion
 
-pytestmark = pytest.mark.slow
-
 DATA = Path(__file__).parents[2] / "data" / "groups"
 
 

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto import errors
 from tests.coordinators.share.share_group_harness import ShareConsumer, ShareGroupHarness
-
-pytestmark = pytest.mark.slow
 
 TOPICS = (("t",), ("t", "u"), ("u",))
 FENCED = (errors.UNKNOWN_MEMBER_ID, errors.FENCED_MEMBER_EPOCH, errors.GROUP_ID_NOT_FOUND)

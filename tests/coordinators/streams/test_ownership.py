@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.kproto import errors
 from tests.coordinators.streams.streams_harness import StreamsHarness, StreamThread, changelog, part, topology
-
-pytestmark = pytest.mark.slow
 
 FENCED = (errors.FENCED_MEMBER_EPOCH, errors.UNKNOWN_MEMBER_ID, errors.GROUP_ID_NOT_FOUND)
 APPLICATION = topology(part("0", "t", state_changelog_topics=[changelog("store")]), part("1", "u"))

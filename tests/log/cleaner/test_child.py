@@ -28,8 +28,6 @@ from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.io_thread import InlineIo, ThreadIo
 from klamm.runtime.runtime import Runtime
 
-pytestmark = pytest.mark.slow
-
 CONFIG = {"cleanup.policy": "compact", "internal.segment.bytes": 4000, "min.cleanable.dirty.ratio": 0.1}
 KILLED = 1 if sys.platform == "win32" else -signal.SIGKILL
 

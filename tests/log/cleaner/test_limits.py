@@ -17,8 +17,6 @@ from klamm.log.cleaner.throttle import Throttle
 from klamm.system.calls import SYSTEM
 from tests.clock import FakeClock
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(("rate", "seconds"), [(1e6, 9.7), (5e6, 1.7), (1e9, 1.0), (float("inf"), 1.0), (0, 1.0)])
 def test_the_rate_is_kept(rate: float, seconds: float) -> None:

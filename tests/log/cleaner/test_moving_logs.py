@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import pytest
-
 from klamm.kproto import records
 from klamm.kproto.records import Record, build_batch
 from klamm.log.dirs import future_log
 from tests.log.cleaner.test_runs import Cleaning
 from tests.log.conftest import LogHarness
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_move_does_not_bring_a_deleted_key_back(harness: LogHarness) -> None:

@@ -14,8 +14,6 @@ from klamm.log.cleaner.plan import LastRecord
 from klamm.log.segment.txn_index import AbortedTxn
 from tests.log.cleaner.test_rules import DIR, NOW, RETENTION, Cleaner, Result, Row, batch, marker
 
-pytestmark = pytest.mark.slow
-
 
 class _Log(NamedTuple):
     segments: list[list[bytes]]

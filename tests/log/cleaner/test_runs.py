@@ -22,8 +22,6 @@ from tests.clock import START_MS, FakeTimer
 from tests.deferred_io import DeferredIo
 from tests.log.conftest import LogHarness
 
-pytestmark = pytest.mark.slow
-
 CONFIG: dict[str, Any] = {
     "cleanup.policy": "compact",
     "internal.segment.bytes": 1000,

@@ -14,8 +14,6 @@ from klamm.log.partition.swap import finish_swaps
 from tests.log.cleaner.test_runs import TOPIC_ID, Cleaning, keys
 from tests.log.conftest import LogHarness
 
-pytestmark = pytest.mark.slow
-
 DIR = "/data/t-0"
 
 

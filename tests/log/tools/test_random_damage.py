@@ -28,8 +28,6 @@ from tests.log.tools.damaged_directories import (
     started,
 )
 
-pytestmark = pytest.mark.slow
-
 _SEEDS_PER_DIRECTORY = 12
 _STALL_S = 10
 _REMOVAL = re.compile(r"the log is truncated|klamm truncates|is split|^truncated", re.MULTILINE)

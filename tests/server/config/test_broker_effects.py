@@ -19,8 +19,6 @@ from tests.clock import FakeClock
 from tests.server.config.quiet_world import World, run
 from tests.sim.machines.cluster import BROKER, COMBINED, CONTROLLER
 
-pytestmark = pytest.mark.slow
-
 TWO = {1: COMBINED, 2: BROKER}
 THREE = {1: COMBINED, 2: BROKER, 3: BROKER}
 

@@ -17,8 +17,6 @@ from klamm.server.config.values import ConfigError
 from tests.server.config.quiet_world import World, run
 from tests.server.handlers import group_requests as r
 
-pytestmark = pytest.mark.slow
-
 
 def join(member: str = "a", **fields: Any) -> ConsumerGroupHeartbeatRequest:
     values = {"subscribed_topic_names": ["t"], "rebalance_timeout_ms": 60000, "topic_partitions": [], **fields}

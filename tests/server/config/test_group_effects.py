@@ -11,8 +11,6 @@ from klamm.server.replication.coordinator_partition import LocalCoordinatorParti
 from tests.server.config.quiet_world import World, run
 from tests.server.handlers import group_requests as r
 
-pytestmark = pytest.mark.slow
-
 OFFSETS = "__consumer_offsets"
 
 

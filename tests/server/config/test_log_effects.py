@@ -14,8 +14,6 @@ from klamm.log.disk import checkpoint
 from klamm.server.config.broker_config import BrokerConfig
 from tests.server.config.quiet_world import World, run
 
-pytestmark = pytest.mark.slow
-
 DEFAULTS: dict[str, tuple[str, str, object]] = {
     "compression.gzip.level": ("3", "compression_gzip_level", 3),
     "compression.lz4.level": ("4", "compression_lz4_level", 4),

@@ -16,8 +16,6 @@ from klamm.server.config.sources.properties import (
     unescape_value,
 )
 
-pytestmark = pytest.mark.slow
-
 
 def as_dict(text: str) -> dict[str, str]:
     return {p.name: p.value for p in parse_properties(text)}

@@ -16,8 +16,6 @@ from klamm.metadata.snapshot_file import find_snapshots
 from tests.server.config.quiet_world import World, run
 from tests.sim.machines.cluster import BROKER, COMBINED, CONTROLLER
 
-pytestmark = pytest.mark.slow
-
 THREE = {1: COMBINED, 2: CONTROLLER, 3: CONTROLLER}
 PATIENT = {"controller.quorum.fetch.timeout.ms": "1000000"}
 

@@ -15,8 +15,6 @@ from klamm.server.config.layers import Layers, group_values
 from klamm.server.config.values import ConfigError
 from tests.server.config.quiet_world import World, run
 
-pytestmark = pytest.mark.slow
-
 GROUP = 32
 """The type of the config resource."""
 

@@ -17,8 +17,6 @@ from klamm.server.config.values import ConfigError
 from tests.coordinators.streams.streams_harness import SIMPLE, Topology, changelog, part, topology
 from tests.server.config.quiet_world import World, run
 
-pytestmark = pytest.mark.slow
-
 GROUP = 32
 """The type of the config resource."""
 NO_DELAY = {"group.streams.initial.rebalance.delay.ms": "0"}

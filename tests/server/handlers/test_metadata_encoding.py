@@ -20,9 +20,6 @@ from klamm.metadata.image.topics import TopicImage
 from klamm.runtime.steps import Work, run_to_completion
 from klamm.server.broker import Broker
 from klamm.server.handlers import metadata
-from tests.sampling import sampled
-
-pytestmark = pytest.mark.slow
 
 Partition = MetadataResponse.MetadataResponseTopic.MetadataResponsePartition
 
@@ -89,7 +86,7 @@ def described(partitions: dict[int, PartitionRegistration], version: int) -> lis
     return topic.partitions
 
 
-@pytest.mark.parametrize("version", sampled(range(14), every=4))
+@pytest.mark.parametrize("version", range(14))
 @given(st.lists(st.tuples(registrations(), st.integers(1, 4)), max_size=6))
 def test_pieces_make_the_whole(version: int, runs: list[tuple[PartitionRegistration, int]]) -> None:
     one_by_one = [registration for registration, count in runs for _ in range(count)]

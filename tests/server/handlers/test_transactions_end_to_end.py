@@ -28,8 +28,6 @@ from klamm.kproto.records import Record, build_batch
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
-pytestmark = pytest.mark.slow
-
 _NOT_YET = (
     errors.COORDINATOR_NOT_AVAILABLE,
     errors.COORDINATOR_LOAD_IN_PROGRESS,

@@ -18,8 +18,6 @@ from klamm.server.fetching import large_fetch
 from klamm.server.handlers import fetch
 from klamm.testing import Cluster
 
-pytestmark = pytest.mark.slow
-
 PARTITIONS = large_fetch.LARGE + 100
 ACLS = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

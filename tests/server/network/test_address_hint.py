@@ -31,8 +31,6 @@ from klamm.testing.wire import WireClient
 from tests.server.config.quiet_world import run
 from tests.sim.machines.cluster import BROKER, COMBINED
 
-pytestmark = pytest.mark.slow
-
 ADVERTISED = "localhost:29092"
 VERSIONS = ApiVersionsRequest(client_software_name="x", client_software_version="1")
 GROUP = FindCoordinatorRequest(coordinator_keys=["g"])

@@ -25,8 +25,6 @@ from klamm.server.network.responses import Encoded
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
 from klamm.system.stream import WRITE_BUFFER_BYTES
 
-pytestmark = pytest.mark.slow
-
 PRODUCE, FETCH, METADATA = (key.to_bytes(2, "big") for key in (apis.PRODUCE, apis.FETCH, apis.METADATA))
 """The beginning of a request."""
 

@@ -15,8 +15,6 @@ from klamm.server.network import listener
 from tests.served_node import served_node
 from tests.server.read_events import Peer, plain_node
 
-pytestmark = pytest.mark.slow
-
 VERSION = 11
 ON_B = {"api": "Produce", "topic": "b"}
 UNSUPPORTED_PRODUCE = struct.pack(">ihhih", 10, apis.PRODUCE, 99, 7, -1)

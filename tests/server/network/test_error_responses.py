@@ -29,8 +29,6 @@ from klamm.server.network.error_responses import error_response
 from klamm.server.network.routes import Route, find_route
 from tests.server.network.test_every_version import sample
 
-pytestmark = pytest.mark.slow
-
 DATA = Path(__file__).parents[2] / "data"
 ERROR = KafkaError(errors.REQUEST_TIMED_OUT, "no response")
 _Entry = AlterClientQuotasRequest.EntryData

@@ -25,8 +25,6 @@ from klamm.server.network.routes import find_route
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
-pytestmark = pytest.mark.slow
-
 BOTH = {"broker": apis.BROKER, "controller": apis.CONTROLLER}
 """The listener types. Each gets every version of every API that it serves."""
 KEYS = [(kind, api.key) for kind, listener in BOTH.items() for api in served_apis(listener)]

@@ -15,8 +15,6 @@ from klamm.server.network.broker_channels import BrokerChannels
 from klamm.server.network.injected_fault import hold_clients, set_rules
 from tests.served_node import served_node
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 async def served():

@@ -39,8 +39,6 @@ from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.loop_watchdog import LoopHeld, LoopWatchdog
 
-pytestmark = pytest.mark.slow
-
 QUORUM = DescribeQuorumRequest.TopicData(
     topic_name="__cluster_metadata",
     partitions=[DescribeQuorumRequest.TopicData.PartitionData(partition_index=0)],

@@ -9,8 +9,6 @@ import pytest
 from klamm.server.network.memory import READ_BYTES, RequestMemory
 from tests.clock import FakeClock
 
-pytestmark = pytest.mark.slow
-
 LIMIT, LARGEST = 4_000_000, 2_000_000
 
 

@@ -31,8 +31,6 @@ from klamm.server.quotas.connection_limits import connection_limits
 from klamm.server.quotas.connection_quotas import UNLIMITED, ConnectionLimit, ConnectionLimits
 from tests.served_node import started_node
 
-pytestmark = pytest.mark.slow
-
 API_VERSIONS = struct.pack(">ihhih", 10, apis.API_VERSIONS, 0, 1, -1)
 
 

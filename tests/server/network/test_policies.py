@@ -42,8 +42,6 @@ from tests.server.handlers.test_acls import FILTER, RULE
 from tests.server.network.test_error_responses import codes
 from tests.server.network.test_every_version import sample
 
-pytestmark = pytest.mark.slow
-
 TOPICS = ["open", "secret"]
 DENIED = {
     errors.TOPIC_AUTHORIZATION_FAILED, errors.GROUP_AUTHORIZATION_FAILED, errors.CLUSTER_AUTHORIZATION_FAILED,

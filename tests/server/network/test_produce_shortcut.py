@@ -27,8 +27,6 @@ from tests.server.read_events import Peer, plain_node
 from tests.server.security.test_revoked_rights import RULES, topic_for_alice
 from tests.server.security.test_sasl_listener import Client, broker
 
-pytestmark = pytest.mark.slow
-
 _producer_ids = count(1)
 counted_here = pytest.mark.skipif(
     sys.version_info[:2] != (3, 11), reason="not applicable: the bounds are counted with Python 3.11"

@@ -16,8 +16,6 @@ from klamm.server.network import responses
 from klamm.server.network.responses import encode_long_response, encode_response
 from klamm.server.network.routes import Route, find_route
 
-pytestmark = pytest.mark.slow
-
 VERSION = 5
 Group = DescribeGroupsResponse.DescribedGroup
 

@@ -16,8 +16,6 @@ from klamm.server.security.permissions import Operation
 from tests.coordinators.streams.streams_harness import Topology, changelog, part, topology
 from tests.server.network.test_policies import Client, Rules, client
 
-pytestmark = pytest.mark.slow
-
 __all__ = ["client"]
 MISSING_INTERNAL = 3
 

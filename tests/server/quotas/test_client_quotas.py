@@ -17,8 +17,6 @@ from klamm.server.quotas.throttle import Quota
 from tests.clock import FakeClock
 from tests.served_node import served_node
 
-pytestmark = pytest.mark.slow
-
 RATE = "producer_byte_rate"
 PRECEDENCE: list[tuple[tuple[str, str | None], ...]] = [
     (("client-id", "c"), ("user", "u")),

@@ -26,8 +26,6 @@ from klamm.server.quotas.connection_quotas import (
 from klamm.server.quotas.rate import Rate
 from tests.clock import FakeClock
 
-pytestmark = pytest.mark.slow
-
 
 class Address(str):
     """An address that a weak reference can follow."""

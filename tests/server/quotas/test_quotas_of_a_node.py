@@ -13,8 +13,6 @@ from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from tests.served_node import ServedNode, served_node
 
-pytestmark = pytest.mark.slow
-
 Entry = AlterClientQuotasRequest.EntryData
 
 

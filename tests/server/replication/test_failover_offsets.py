@@ -17,8 +17,6 @@ from klamm.runtime.steps import run_to_completion
 from klamm.server.handlers import delete_records, list_offsets
 from tests.server.replication.replication_harness import TOPIC, LabBroker, ReplicationHarness, batch
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 async def harness() -> AsyncIterator[ReplicationHarness]:

@@ -11,8 +11,6 @@ from klamm.runtime import steps
 from tests.server.read_events import Peer, plain_node
 from tests.server.replication.replication_harness import TOPIC, ReplicationHarness, batch
 
-pytestmark = pytest.mark.slow
-
 PARTITIONS = 300
 Topic = ProduceRequest.TopicProduceData
 

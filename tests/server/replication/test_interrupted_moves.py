@@ -23,7 +23,7 @@ from klamm.server.node import Node
 from klamm.server.replication import directory_reports
 from tests.server.replication.test_log_dir_failure import append, create, in_directory, partition, start
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("a path in memory would get a drive")]
+pytestmark = pytest.mark.posix("a path in memory would get a drive")
 
 SETTINGS = {"metadata.log.dir": "/metadata"}
 NO_DELAY = {"log.segment.delete.delay.ms": "0"}

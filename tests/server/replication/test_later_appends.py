@@ -25,8 +25,6 @@ from tests.deferred_io import DeferredIo
 from tests.log.conftest import LogHarness
 from tests.loop_watchdog import LoopWatchdog
 
-pytestmark = pytest.mark.slow
-
 TOPIC_ID = b"t" * 16
 
 

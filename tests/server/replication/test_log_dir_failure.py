@@ -27,7 +27,7 @@ from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("a path in memory would get a drive")]
+pytestmark = pytest.mark.posix("a path in memory would get a drive")
 
 
 class FailingDisk(MemoryDisk):

@@ -24,8 +24,6 @@ from klamm.server.handlers import alter_replica_log_dirs, describe_log_dirs
 from klamm.server.quotas.replication_quota import ReplicationQuota
 from tests.server.replication.replication_harness import TOPIC_ID, LabBroker, ReplicationHarness, batch
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 async def harness() -> AsyncIterator[ReplicationHarness]:

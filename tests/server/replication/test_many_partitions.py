@@ -16,7 +16,7 @@ PARTITIONS = 3000
 LIMIT_MS = 60
 """Several times the budget of one event loop iteration, but a small part of the time for all partitions."""
 
-pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_factories=["asyncio"])]
+pytestmark = pytest.mark.asyncio(loop_factories=["asyncio"])
 
 
 @pytest.fixture

@@ -11,8 +11,6 @@ from hashlib import blake2b
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from compat.harness.waiting import wait_until
 from klamm.kproto import errors, records
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
@@ -23,8 +21,6 @@ from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
 from klamm.kproto.records import Record, build_batch
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
-
-pytestmark = pytest.mark.slow
 
 READERS = 100
 FETCHES = 25

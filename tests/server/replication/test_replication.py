@@ -19,8 +19,6 @@ from klamm.server.replication.replicas import Replicas
 from tests.deferred_io import DeferredIo
 from tests.server.replication.replication_harness import TOPIC, TOPIC_ID, LabBroker, ReplicationHarness, batch
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 async def harness() -> AsyncIterator[ReplicationHarness]:

@@ -14,8 +14,6 @@ from tests.counting import Meter
 from tests.server.replication.replication_harness import TOPIC, ReplicationHarness, batch
 from tests.sim.shortcut import Client
 
-pytestmark = pytest.mark.slow
-
 CONNECTIONS, PARTITIONS = 32, 6
 BYTECODES_MAX = (1320, 4200)
 """The limit for one request on all three brokers together, with and without native code."""

@@ -33,8 +33,6 @@ from tests.served_node import ServedNode, served_node
 from tests.server.security.test_sasl_listener import SETTINGS
 from tests.server.security.test_tls import trusting
 
-pytestmark = pytest.mark.slow
-
 JSON = "application/vnd.schemaregistry.v1+json"
 
 

@@ -16,8 +16,6 @@ from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest
 from tests.server.security.test_sasl_listener import Client, broker
 
-pytestmark = pytest.mark.slow
-
 gssapi = pytest.importorskip("gssapi")
 k5test = pytest.importorskip("k5test")
 if shutil.which("krb5kdc", path=f"{os.environ['PATH']}:/usr/sbin") is None:

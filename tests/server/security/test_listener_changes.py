@@ -21,8 +21,6 @@ from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.config.listener_settings import jaas_config
 from tests.served_node import started_node
 
-pytestmark = pytest.mark.slow
-
 KEY_STORE, TRUST_STORE = "listener.name.t.ssl.keystore.location", "listener.name.t.ssl.truststore.location"
 APP, STRANGER = Client(), Client("stranger.pem")
 

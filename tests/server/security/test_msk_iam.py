@@ -32,8 +32,6 @@ from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.test_logins import delivers, is_served
 from tests.proxy.test_item_errors import produce
 
-pytestmark = pytest.mark.slow
-
 FROM_AWS = (
     "https://kafka.eu-west-1.amazonaws.com/?Action=kafka-cluster%3AConnect&X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-C"
     "redential=alice%2F20261231%2Feu-west-1%2Fkafka-cluster%2Faws4_request&X-Amz-Date=20261231T060519Z&X-Amz-Expire"

@@ -26,8 +26,6 @@ from klamm.server.node import Node
 from klamm.server.security.outgoing import channels_to_brokers
 from tests.clock import FakeClock
 
-pytestmark = pytest.mark.slow
-
 OWN = "listener.name.sasl_plaintext.oauthbearer."
 LOGIN_HANDLER = f"{PACKAGE}.oauthbearer.OAuthBearerLoginCallbackHandler"
 

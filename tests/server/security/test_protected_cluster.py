@@ -26,7 +26,6 @@ from tests.server.security.test_sasl_listener import PLAIN, Client
 
 @pytest.mark.settings("sasl.mechanism.controller.protocol", "sasl.mechanism.inter.broker.protocol")
 @pytest.mark.settings("security.inter.broker.protocol", "ssl.endpoint.identification.algorithm")
-@pytest.mark.slow
 async def test_nodes_authenticate_to_each_other(tmp_path: Path) -> None:
     files = certificates(tmp_path, "127.0.0.1", "node")
     controller, *clients = (free_port() for _ in range(3))

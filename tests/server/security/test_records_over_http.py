@@ -17,8 +17,6 @@ from tests.served_node import served_node
 from tests.server.security.test_http_access import add_scram_user, basic
 from tests.server.security.test_sasl_listener import SETTINGS
 
-pytestmark = pytest.mark.slow
-
 JSON = {"content-type": "application/json"}
 ADMIN, ALICE = basic("admin", "secret") | JSON, basic("alice", "pw") | JSON
 TOPIC = Resource(ResourceType.TOPIC, "t")

@@ -28,8 +28,6 @@ from tests.server.security.test_revoked_rights import RULES, topic_for_alice
 from tests.server.security.test_sasl_listener import Client, broker
 from tests.server.security.test_token_login import SETTINGS as TOKENS
 
-pytestmark = pytest.mark.slow
-
 
 def _with_id(key, topic_id):
     """Return a request of the API for partition 0 of a topic id, or None if the API has no such request."""

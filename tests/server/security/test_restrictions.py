@@ -11,8 +11,6 @@ from compat.harness.ports import free_port
 from klamm.launch.spec import ClusterSpec
 from tests.served_node import started_node
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.posix("under Wine, some of its TLS clients are refused for an unknown reason")
 @pytest.mark.parametrize("is_alone", [True, False], ids=["alone", "prefixed"])

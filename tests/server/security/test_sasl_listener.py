@@ -34,8 +34,6 @@ from klamm.server.node import Node
 from tests.clock import frozen
 from tests.served_node import started_node
 
-pytestmark = pytest.mark.slow
-
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
 SETTINGS = {

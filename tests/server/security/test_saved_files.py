@@ -20,8 +20,6 @@ from klamm.server.security.sasl.key_set import read_keys
 from klamm.server.security.tls.context import client_context
 from klamm.server.security.tls.stores import read_identity, read_trusted, settings_of, settings_of_client
 
-pytestmark = pytest.mark.slow
-
 PEM = (STORES / "member.pem").read_text()
 KEY, CERTIFICATE = PEM[: PEM.index("-----BEGIN CERT")], PEM[PEM.index("-----BEGIN CERT") :]
 OTHER = (STORES / "neighbours.crt").read_text()

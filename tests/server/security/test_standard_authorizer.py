@@ -141,7 +141,6 @@ async def test_denials_are_logged_but_not_what_a_list_leaves_out(caplog):
     ]
 
 
-@pytest.mark.slow
 async def test_without_a_quorum_only_super_users_are_served(caplog):
     own, absent = free_port(), free_port()
     settings = {

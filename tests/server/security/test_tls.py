@@ -32,8 +32,6 @@ from klamm.server.security.tls.stores import settings_of_client
 from tests.clock import frozen
 from tests.server.security.test_sasl_listener import broker
 
-pytestmark = pytest.mark.slow
-
 JKS = Path(__file__).parent / "data" / "broker.jks"
 """A store from Java's keytool, with a certificate for localhost that expires in 2126."""
 CUT_OFF = "-----BEGIN PRIVATE KEY-----\nMIGHAgEA"

@@ -27,8 +27,6 @@ from tests.server.shares.share_member import (
     topic_id_of,
 )
 
-pytestmark = pytest.mark.slow
-
 
 def letters(wire: WireClient, topic: str) -> list[tuple[int, bytes | None, str]]:
     """Return (offset, value, reason) for each record in a dead-letter topic, or nothing if it does not exist."""

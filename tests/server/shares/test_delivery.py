@@ -13,8 +13,6 @@ from klamm.kproto.errors import KafkaError
 from klamm.server.shares.acquiring import AcquireLimits, FetchedBatch, acquire
 from klamm.server.shares.delivery import ACCEPT, GAP, REJECT, RELEASE, RENEW, Acknowledgement, Delivery
 
-pytestmark = pytest.mark.slow
-
 LIMIT = 4
 FINAL = (2, 4)
 

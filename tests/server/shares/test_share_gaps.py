@@ -121,7 +121,6 @@ class Compacted:
 
 
 @pytest.mark.parametrize("seed", range(12))
-@pytest.mark.slow
 def test_every_record_arrives_wherever_the_gaps_are(seed: int) -> None:
     chance = random.Random(seed)
     log = Compacted(chance)

@@ -23,8 +23,6 @@ from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.server.shares.share_member import ShareMember, produce, topic_id_of
 
-pytestmark = pytest.mark.slow
-
 PARTITIONS = 6
 Group = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup
 

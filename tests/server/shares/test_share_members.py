@@ -30,8 +30,6 @@ from tests.server.shares.share_member import (
     topic_id_of,
 )
 
-pytestmark = pytest.mark.slow
-
 _numbers = itertools.count()
 
 

@@ -21,7 +21,6 @@ def half_aborted(count: int) -> list[bytes]:
 
 
 @pytest.mark.parametrize("has_transactions", [False, True])
-@pytest.mark.slow
 def test_a_backlog_costs_linear_work(has_transactions: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     read, sizes = PartitionLog.read, []
 

@@ -1,0 +1,96 @@
+"""Tests which commands `.ci/run` starts, and what it reports. Scripts stand in for the programs that it calls."""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="CI runs on Linux")
+
+ROOT = Path(__file__).parents[1]
+PROGRAMS = (
+    "make",
+    "git",
+    ".ci/lint",
+    ".ci/need",
+    ".venv/bin/python",
+    ".cache/test-environment/bin/python",
+    *(f"clients/{package}/check" for package in ("jvm", "node", "go")),
+)
+STAND_IN = """#!/bin/sh
+echo "$0 $*" >>commands
+[ "${0##*/}" != git ] || printf 'a.rs\\0'
+case "$0 $*" in *"$FAILING"*) exit 1; esac
+"""
+CHEAP = {"install", "quick", "install-dev", "lint", "types", "docs"}
+EXPENSIVE = {"slow", "compat", "packages", "wheel", "releases", "console", "kafka-python", "pure-python"}
+
+
+class Run(NamedTuple):
+    status: int
+    passed: set
+    failed: set
+    commands: str
+
+
+@pytest.fixture
+def ci_run(tmp_path):
+    for name in PROGRAMS:
+        program = tmp_path / name
+        program.parent.mkdir(parents=True, exist_ok=True)
+        program.write_text(STAND_IN)
+        program.chmod(0o755)
+    (tmp_path / ".ci/linters").mkdir()
+    (tmp_path / ".ci/linters/exempt").write_text("old.rs\n")
+    script = shutil.copy(ROOT / ".ci/run", tmp_path / ".ci")
+
+    def run(*arguments, failing="no command"):
+        (tmp_path / "commands").write_text("")
+        environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "FAILING": failing}
+        done = subprocess.run(["bash", script, *arguments], env=environment, capture_output=True, text=True)
+        passed, failed = (
+            set(re.findall(rf"^([\w-]+) +{result} in +\d+ s$", done.stdout, re.MULTILINE))
+            for result in ("passed", "FAILED")
+        )
+        return Run(done.returncode, passed, failed, (tmp_path / "commands").read_text())
+
+    return run
+
+
+def test_all_leaves_out_nothing_that_landing_does(ci_run):
+    landing, whole = ci_run(), ci_run("all")
+    assert (landing.status, landing.passed) == (0, CHEAP | EXPENSIVE)
+    assert (whole.status, whole.passed) == (0, CHEAP | EXPENSIVE | {"clippy"})
+    for option in ("--landing", "--main", "--newest"):
+        assert option in landing.commands
+        assert option not in whole.commands
+    assert ".ci/lint --clippy a.rs" in whole.commands
+
+
+@pytest.mark.parametrize(
+    ("command", "step"), [("make test", "quick"), ("make lint", "lint"), ("types", "types"), ("make docs", "docs")]
+)
+def test_a_cheap_check_that_fails_stops_the_run(ci_run, command, step):
+    run = ci_run(failing=command)
+    assert (run.status, run.failed) == (1, {step})
+    assert run.passed <= CHEAP
+
+
+@pytest.mark.parametrize(
+    ("command", "step"),
+    [("--tier slow", "slow"), ("jvm/check", "packages"), ("comparison", "releases"), ("need chromium", "console")],
+)
+def test_any_command_of_a_later_step_fails_the_run_but_the_other_steps_go_on(ci_run, command, step):
+    run = ci_run(failing=command)
+    assert (run.status, run.failed, run.passed) == (1, {step}, (CHEAP | EXPENSIVE) - {step})
+
+
+def test_named_steps_run_alone(ci_run):
+    assert ci_run("docs")[:3] == (0, {"install", "docs"}, set())
+    assert ci_run("lint", "docs", failing="make lint")[:3] == (1, {"install", "docs"}, {"lint"})
+    assert ci_run("misspelt") == (2, set(), set(), "")
