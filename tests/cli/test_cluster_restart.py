@@ -11,7 +11,7 @@ from kafka import KafkaConsumer, KafkaProducer
 
 from klamm.launch.directories import is_in_use
 from klamm.testing import Cluster
-from tests.cli.test_start_command import run_here, started
+from tests.cli.commands import run_here, started
 
 
 class Load:

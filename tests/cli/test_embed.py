@@ -13,6 +13,7 @@ import pytest
 from confluent_kafka import Producer
 
 from klamm.cli.main import main
+from tests.cli.http_calls import control
 
 
 @contextmanager
@@ -22,12 +23,6 @@ def embedded(line, **variables):
         process.stdin.write(line.encode() + b"\n")
         process.stdin.flush()
         yield process, json.loads(process.stdout.readline())
-
-
-def control(url, name, **arguments):
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(f"{url}/control/{name}", json.dumps(arguments).encode()) as response:
-        return json.load(response)
 
 
 def test_a_protected_cluster_has_controls_for_its_program_alone(capsys):

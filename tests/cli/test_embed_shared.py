@@ -23,7 +23,7 @@ from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient
 from compat.harness.ports import free_port
 from compat.harness.waiting import wait_until
 from klamm import __version__
-from tests.cli.test_embed import control
+from tests.cli.http_calls import control
 
 API_VERSIONS = bytes.fromhex("0000000b 0012 0000 00000001 0001 74")
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")

@@ -5,7 +5,6 @@ import os
 import ssl
 import sys
 import urllib.parse
-from base64 import b64encode
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -15,7 +14,8 @@ from compat.harness.waiting import wait_until
 from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
-from tests.cli.test_start_command import started
+from tests.cli.commands import started
+from tests.cli.http_calls import as_admin, token_url
 from tests.web import fetch
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="finds the ports in Linux's /proc")
@@ -43,23 +43,6 @@ def serves_kafka(port, context):
 
 def port_of(address):
     return urllib.parse.urlsplit(address if "//" in address else f"//{address}").port
-
-
-def as_admin(kinds, folder):
-    """Return the TLS context and headers for an administrator's HTTP requests."""
-    context = ssl.create_default_context(cafile=folder / "ca.pem" if "tls" in kinds else None)
-    if "mtls" in kinds:
-        context.load_cert_chain(folder / "client.pem", folder / "client.key")
-    headers = {"authorization": f"Basic {b64encode(b'admin:admin-secret').decode()}"}
-    if "oauth" in kinds:
-        _, body = fetch(token_url(folder), None, headers, b"grant_type=client_credentials")
-        headers = {"authorization": f"Bearer {json.loads(body)['access_token']}"}
-    return context, headers
-
-
-def token_url(folder):
-    lines = (folder / "client.properties").read_text().splitlines()
-    return dict(line.split("=", 1) for line in lines)["sasl.oauthbearer.token.endpoint.url"]
 
 
 @pytest.mark.parametrize(

@@ -41,7 +41,7 @@ from klamm.runtime.network import TcpNetwork
 from klamm.server.config.values import ConfigError
 from klamm.system.addresses import Address
 from klamm.testing import Cluster
-from tests.cli.test_start_command import run_here, started
+from tests.cli.commands import run_here, started
 
 
 def properties(file: Path) -> dict[str, str]:

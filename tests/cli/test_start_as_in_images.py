@@ -19,7 +19,7 @@ from klamm.kproto.messages.alter_user_scram_credentials import (
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.launch.spec import ClusterSpec
 from klamm.presets.certificates import certificates
-from tests.cli.test_start_command import started
+from tests.cli.commands import started
 from tests.served_node import started_node
 
 USERS = {

@@ -13,7 +13,7 @@ import pytest
 from compat.harness.waiting import wait_until_ready
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
 from klamm.testing.wire import WireClient
-from tests.cli.test_start_command import run_here
+from tests.cli.commands import run_here
 
 
 def command(base: Path, *more: str) -> list[str]:

@@ -19,7 +19,7 @@ from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.cli.main import main
 from klamm.system.calls import SYSTEM
 from klamm.testing.wire import WireClient
-from tests.cli.test_start_command import QUICK, clean_environment
+from tests.cli.commands import QUICK, clean_environment
 
 ROOT = Path(__file__).parents[2]
 ENVIRON = clean_environment(**QUICK)

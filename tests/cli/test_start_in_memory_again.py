@@ -15,7 +15,7 @@ from klamm.kproto import errors
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.messages.metadata import MetadataRequest
-from tests.cli.test_start_command import started
+from tests.cli.commands import started
 
 pytestmark = pytest.mark.posix("a test cannot send Ctrl-C to one child")
 

@@ -11,7 +11,7 @@ from klamm.console.cluster import Cluster
 from klamm.runtime.reply import Reply
 from tests.console.running import Console
 from tests.served_node import ServedNode
-from tests.server.security.test_records_over_http import ADMIN, ALICE, protected
+from tests.server.security.protected_node import ADMIN, ALICE, protected
 
 READ = {"resource_type": "TOPIC", "name": "orders", "principal": "User:alice", "operation": "READ"}
 

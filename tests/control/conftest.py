@@ -3,7 +3,7 @@
 import pytest
 
 from klamm.testing import Cluster
-from tests.control.test_advance import CONFIG, world_of
+from tests.control.timer_world import CONFIG, world_of
 
 
 @pytest.fixture

@@ -18,19 +18,12 @@ from tests.control.timer_scenarios import (
     SCENARIOS,
     Classic,
     HeartbeatMember,
-    World,
     join,
     request_of,
-    settings,
 )
+from tests.control.timer_world import CONFIG, world_of
 
-MINUTE_MS = 60_000
-CONFIG = settings(MINUTE_MS)
 NOTHING = {"expired_members": 0, "kept_members": 0, "aborted_transactions": 0, "deleted_records": 0}
-
-
-def world_of(cluster):
-    return World(cluster.bootstrap_servers, MINUTE_MS, lambda _, span_ms: cluster.advance(span_ms / 1000))
 
 
 @pytest.fixture(scope="module")

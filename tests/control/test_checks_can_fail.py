@@ -23,9 +23,9 @@ from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
 from klamm.testing import Cluster, ControlError, KlammWarning
 from klamm.testing.wire import WireClient
 from tests.control.members import PROTOCOLS, member
-from tests.control.test_advance import CONFIG, world_of
-from tests.control.test_requests import exchange, frame
+from tests.control.request_log import exchange, frame
 from tests.control.timer_scenarios import KINDS, ask, join
+from tests.control.timer_world import CONFIG, world_of
 
 RED = (ControlError, KlammWarning)
 ORDER = {"key": "alice", "value": {"cups": 2}, "headers": {"source": "web"}, "timestamp": 5}

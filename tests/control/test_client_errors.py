@@ -43,8 +43,8 @@ from klamm.presets.certificates import certificates
 from klamm.system import real_time
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
-from tests.control.test_report import fetch
-from tests.proxy.test_item_errors import ask, produce
+from tests.control.fault_probes import fetch
+from tests.proxy.item_requests import ask, produce
 
 QUIET = {"log_level": 0, "client.id": "app"}
 ALICE = {"sasl.username": "alice", "sasl.password": "alice-secret"}

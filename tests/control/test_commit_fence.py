@@ -10,8 +10,8 @@ from klamm.control.tracking.member_tracker import MemberConnections
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.testing import Cluster
-from tests.control.test_advance import CONFIG, world_of
 from tests.control.timer_scenarios import accepted, ask, join
+from tests.control.timer_world import CONFIG, world_of
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ import pytest
 
 from klamm.testing import Cluster, ControlError
 from tests.cluster_settings import LONG_TIMEOUTS
-from tests.control.test_advance import CONFIG, world_of
+from tests.control.timer_world import CONFIG, world_of
 
 
 @pytest.fixture(scope="module")

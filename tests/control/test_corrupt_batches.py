@@ -14,7 +14,7 @@ from klamm.faults.rules import parse_rule
 from klamm.kproto.messages.fetch import FetchResponse
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
-from tests.control.test_requests import ask, connect, fetch
+from tests.control.request_log import ask, connect, fetch
 from tests.proxy.conftest import Running
 from tests.server.shares.share_member import ShareMember, begin_group, coordinator_of, topic_id_of
 

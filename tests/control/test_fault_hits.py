@@ -7,12 +7,8 @@ import pytest
 from klamm.kproto.messages.produce import ProduceResponse
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
-from tests.control.test_faults import LISTING, listed
-from tests.proxy.test_item_errors import produce
-
-
-def hits_of(cluster):
-    return [row for row in cluster.report()["timeline"] if row["kind"] == "fault"]
+from tests.control.fault_probes import LISTING, hits_of, listed
+from tests.proxy.item_requests import produce
 
 
 @pytest.mark.parametrize("process", [False, True])

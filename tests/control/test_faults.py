@@ -21,10 +21,8 @@ from klamm.launch.node import NodeInProcess
 from klamm.testing import Cluster, ControlError, KlammWarning
 from klamm.testing.wire import WireClient
 from tests.cluster_settings import LONG_TIMEOUTS
-from tests.proxy.test_item_errors import produce
-
-FAILED = errors.COORDINATOR_LOAD_IN_PROGRESS
-LISTING = {"api": "ListGroups", "error": "COORDINATOR_LOAD_IN_PROGRESS"}
+from tests.control.fault_probes import FAILED, LISTING, listed, offset, send
+from tests.proxy.item_requests import produce
 
 
 @pytest.fixture(scope="module")
@@ -43,19 +41,6 @@ def cluster(shared):
 def client(cluster):
     with WireClient(cluster.bootstrap_servers, client_id="app") as connected:
         yield connected
-
-
-def listed(cluster, node=1):
-    with WireClient(cluster.nodes[node].bootstrap_servers) as client:
-        return client.ask(ListGroupsRequest(), 4, ListGroupsResponse).error_code
-
-
-def send(client, partition=0):
-    return client.send(produce(("t", partition)), 9)
-
-
-def offset(client, sent):
-    return client.receive(ProduceResponse, 9, sent).responses[0].partition_responses[0].base_offset
 
 
 @pytest.mark.parametrize(

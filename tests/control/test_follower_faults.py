@@ -14,7 +14,7 @@ from klamm.launch.node import NodeInProcess
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
 from tests.control.members import producer_of
-from tests.proxy.test_item_errors import produce
+from tests.proxy.item_requests import produce
 
 PATIENT = {"replica.lag.time.max.ms": 60_000, "replica.fetch.wait.max.ms": 10_000}
 """Followers stay in the ISR, and their fetches are certainly waiting when a rule is added."""

@@ -26,8 +26,9 @@ from klamm.launch.node import NodeInProcess
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
 from tests.cluster_settings import LONG_TIMEOUTS
+from tests.control.fault_probes import delivers, is_served
 from tests.control.members import producer_of
-from tests.proxy.test_item_errors import produce
+from tests.proxy.item_requests import produce
 
 
 def log_in(client, mechanism, message):
@@ -45,13 +46,6 @@ def with_token(client, token):
     return log_in(client, "OAUTHBEARER", f"n,,\x01auth=Bearer {token}\x01\x01")
 
 
-def is_served(client):
-    try:
-        return not client.ask(ListGroupsRequest(), 4, ListGroupsResponse).error_code
-    except ConnectionError:
-        return False
-
-
 def accepts(node, token):
     with WireClient(node.bootstrap_servers) as client:
         return with_token(client, token)
@@ -61,13 +55,6 @@ def new_token(cluster, user):
     form = f"grant_type=client_credentials&client_id={user}&client_secret={user}-secret"
     with urlopen(cluster.client_config["sasl.oauthbearer.token.endpoint.url"], form.encode()) as response:
         return json.load(response)["access_token"]
-
-
-def delivers(producer):
-    results = []
-    producer.produce("t", b"v", on_delivery=lambda error, _: results.append(error))
-    producer.flush(30)
-    return results == [None]
 
 
 @pytest.fixture(scope="module")

@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka.schema_registry import Schema, SchemaRegistryClient, SchemaRegistryError
 
 from klamm.testing import Cluster, ControlError
-from tests.control.test_fault_hits import hits_of
+from tests.control.fault_probes import hits_of
 
 REGISTRY = {"api": "SchemaRegistry"}
 REGISTER = {**REGISTRY, "method": "post", "path": "/subjects/*/versions"}

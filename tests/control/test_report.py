@@ -9,22 +9,17 @@ import pytest
 from klamm.client import groups
 from klamm.control.node_context import NodeContext
 from klamm.kproto.messages.create_topics import CreateTopicsRequest
-from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.server.network.dispatch import Dispatcher
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
+from tests.control.fault_probes import fetch
 from tests.control.members import member
-from tests.proxy.test_item_errors import ask, produce
+from tests.proxy.item_requests import ask, produce
 
 
 def texts(cluster, kind, since=None):
     return [(row["text"], row["count"]) for row in cluster.report(since)[kind]]
-
-
-def fetch(offset):
-    row = FetchRequest.FetchTopic.FetchPartition(partition=0, fetch_offset=offset, partition_max_bytes=1000)
-    return FetchRequest(topics=[FetchRequest.FetchTopic(topic="t", partitions=[row])])
 
 
 def test_errors_on_the_shortcut(monkeypatch):

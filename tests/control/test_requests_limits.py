@@ -21,11 +21,11 @@ from klamm.server.network import frame_outline, request_log
 from klamm.server.network.connection import Connection
 from klamm.server.network.request_log import RING_BYTES, BrokerRecorder, ConnectionLog, RequestRecorder
 from klamm.testing import Cluster
-from tests.control.test_requests import ask, connect, exchange, frame, produce, written
+from tests.control.request_log import ask, connect, exchange, frame, produce, written
 from tests.counting import Meter
 from tests.server import read_events
 from tests.server.hot_requests import Scenarios
-from tests.server.network.test_produce_shortcut import bytecodes
+from tests.server.network.produce_costs import bytecodes
 
 only_native = pytest.mark.skipif(not native.IS_ON, reason="it tests the native code")
 

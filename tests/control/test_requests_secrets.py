@@ -27,7 +27,7 @@ from klamm.runtime.steps import run_to_completion
 from klamm.system.addresses import split_address
 from klamm.testing import Cluster
 from tests.control import members
-from tests.control.test_requests import ask, fetch, frame, logged, produce, written
+from tests.control.request_log import ask, fetch, frame, logged, produce, written
 
 SECRET = "hunter2-hunter2"
 SETTINGS = {

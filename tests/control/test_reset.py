@@ -47,8 +47,8 @@ from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
 from tests.clock import FakeClock
 from tests.control.members import cluster_id_of, member, produce, producer_of
-from tests.control.test_advance import CONFIG, world_of
 from tests.control.timer_scenarios import join
+from tests.control.timer_world import CONFIG, world_of
 
 FEW = {"offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 1}
 

@@ -14,8 +14,8 @@ from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control import test_faults
-from tests.control.test_faults import FAILED, LISTING, listed, offset, send
-from tests.proxy.test_item_errors import produce
+from tests.control.fault_probes import FAILED, LISTING, listed, offset, send
+from tests.proxy.item_requests import produce
 
 shared, cluster, client = test_faults.shared, test_faults.cluster, test_faults.client  # fixtures
 WITH_PROCESSES = pytest.mark.parametrize("process", [False, True])

@@ -13,9 +13,9 @@ from klamm.client import topics
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.testing import Cluster, ControlError
 from tests.control.members import member, producer_of
-from tests.control.test_advance import CONFIG, world_of
-from tests.control.test_requests import frame
+from tests.control.request_log import frame
 from tests.control.timer_scenarios import HeartbeatMember, join
+from tests.control.timer_world import CONFIG, world_of
 
 BROKERS = [1, pytest.param(3, marks=pytest.mark.soak("a slower variant of a case that CI runs"))]
 

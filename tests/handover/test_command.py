@@ -28,7 +28,7 @@ from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.metadata import features
 from klamm.system import detached
 from klamm.testing import Cluster, ClusterError
-from tests.cli.test_start_command import started
+from tests.cli.commands import started
 
 MISSING_PROGRAMS = local_nodes.missing_programs
 QUICK = {"broker.heartbeat.interval.ms": 100, "broker.session.timeout.ms": 3000, "offsets.topic.num.partitions": 2}

@@ -27,7 +27,7 @@ from klamm.server.config.listener_settings import jaas_config
 from klamm.server.config.sources.environment import JAAS_FILE
 from klamm.server.config.unsupported import SIGNED_TOKENS
 from klamm.testing import Cluster
-from tests.cli.test_start_command import started
+from tests.cli.commands import started
 
 PEOPLE = "User:ANONYMOUS;User:CN=Zoë\\, 中"
 

@@ -1,6 +1,6 @@
 """Tests that `klamm compat run` rejects options that would have no effect."""
 
-from tests.cli.test_start_command import run
+from tests.cli.commands import run
 
 
 def test_a_user_requires_a_mechanism():

@@ -19,7 +19,7 @@ from klamm.launch.plan import plan_cluster
 from klamm.launch.spec import ClusterSpec
 from klamm.server import start_watch
 from klamm.testing import Cluster, ClusterError
-from tests.cli.test_start_command import started
+from tests.cli.commands import started
 from tests.launch.test_directories import assert_refused, contents
 
 DYNAMIC = {"kraft.version": 1}

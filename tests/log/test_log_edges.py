@@ -11,7 +11,7 @@ from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.producers import producer_state
 from klamm.log.producers.producer_state import ProducerState, read_marker
 from tests.deferred_io import DeferredIo
-from tests.log.test_truncation import fetched, offsets
+from tests.log.follower_logs import fetched, offsets
 
 
 def test_a_close_finishes_a_truncation_and_the_appends_that_wait_for_it(harness):

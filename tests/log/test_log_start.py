@@ -7,7 +7,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.disk import checkpoint
 from klamm.runtime.reply import Reply
 from tests.deferred_io import DeferredIo
-from tests.log.test_truncation import fetched
+from tests.log.follower_logs import fetched
 
 
 class Checkpoints:

@@ -20,14 +20,9 @@ from klamm.log.log_config import LogConfig
 from klamm.log.partition import validation
 from klamm.runtime.io_thread import LanesIo
 from tests.deferred_io import DeferredIo
+from tests.log.follower_logs import fetched, offsets
 
 ID = bytes(range(16))
-
-
-def fetched(harness: Any, offset: int, epoch: int, **fields: Any) -> bytes:
-    batch = harness.batch(**fields)
-    records.set_offset_and_epoch(batch, offset, epoch)
-    return bytes(batch)
 
 
 class HalfwayIo(DeferredIo):
@@ -42,15 +37,6 @@ class HalfwayIo(DeferredIo):
             error = caught
         between()
         done(error)
-
-
-def offsets(log: Any) -> list[int]:
-    found = []
-    for segment in log.segments:
-        if segment.size:
-            data = log.read(segment.base_offset, 1 << 20, copied=True).data
-            found += [batch.base_offset for batch in records.batches(data)]
-    return found
 
 
 @pytest.mark.parametrize("cut_to", [0, 2, 3, 5, 7])

@@ -21,7 +21,7 @@ from klamm.log.disk.log_dir import CLEAN_SHUTDOWN, RETRY_MS, FileInUse
 from klamm.log.disk.memory_disk import MEMORY_DIRECTORY
 from klamm.log.log_config import LogConfig
 from klamm.system.paths import absolute
-from tests.log.cleaner.test_runs import Cleaning, keys
+from tests.log.cleaner.cleaned_logs import Cleaning, keys
 from tests.served_node import served_node
 
 FIRST = "/data/t-0/00000000000000000000"

@@ -32,8 +32,8 @@ from klamm.runtime.reply import Reply
 from klamm.server.network.event_loop import new_event_loop
 from klamm.system.addresses import Address
 from klamm.system.stream import WRITE_BUFFER_BYTES
-from tests.server.network.test_connection import METADATA, FakeServer, frame, listening
-from tests.server.security.test_sasl_listener import broker
+from tests.server.network.fake_server import METADATA, FakeServer, frame, listening
+from tests.server.security.sasl_clients import broker
 
 TLS = Path(__file__).parent.parent / "data/tls"
 LARGE = bytes(500_000)

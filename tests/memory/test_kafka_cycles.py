@@ -24,7 +24,7 @@ from klamm.system.addresses import split_address
 from klamm.testing.wire import WireClient
 from tests.garbage import ROOT, Probed, probed
 from tests.kit.test_kafka_responses import SHORT_CASES
-from tests.server.network.test_every_version import sample
+from tests.server.network.sample_messages import sample
 
 pytestmark = pytest.mark.posix("the cycles inside its event loop have not been examined")
 

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 import pytest
 
 from compat.harness.waiting import wait_until
-from klamm.client.channel import response_class
 from klamm.faults.injected_errors import injected_response
 from klamm.faults.items import items_of
 from klamm.faults.rules import parse_rule
@@ -21,10 +20,8 @@ from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
-from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.share_fetch import ShareFetchRequest
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
-from klamm.kproto.records import Record, build_batch
 from klamm.kproto.uuids import uuid_text
 from klamm.server.network.api_table import served_apis
 from klamm.server.network.routes import find_route
@@ -32,6 +29,7 @@ from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.control import members
 from tests.proxy.conftest import Running
+from tests.proxy.item_requests import ask, produce
 
 INJECTED, SERVED = errors.UNSUPPORTED_FOR_MESSAGE_FORMAT, errors.SECURITY_DISABLED
 ERROR = f"do=error,error={INJECTED}"
@@ -61,10 +59,6 @@ def connect(request, cluster):
             return stack.enter_context(WireClient(address))
 
         yield connect
-
-
-def ask(client, request, version):
-    return client.ask(request, version, response_class(request.__schema__.key))
 
 
 # -- all APIs --
@@ -141,15 +135,6 @@ def test_all_apis(connect, monkeypatch):
 
 
 # -- with the real handlers --
-
-
-def produce(*partitions, acks=1):
-    topic, topics = ProduceRequest.TopicProduceData, {}
-    for name, index in partitions:
-        batch = build_batch([Record(0, 1 << 40, None, b"v")])
-        topics.setdefault(name, []).append(topic.PartitionProduceData(index=index, records=batch))
-    rows = [topic(name=name, partition_data=data) for name, data in topics.items()]
-    return ProduceRequest(acks=acks, timeout_ms=30_000, topic_data=rows)
 
 
 ALL = ("a", 0), ("a", 1), ("b", 0)

@@ -13,7 +13,7 @@ from klamm.proxy.secrets import redact, redact_data, without_secrets
 from klamm.schemas.record_json import DecodedRecord
 from klamm.testing import ApplicationError, Cluster
 from klamm.testing.wire import WireClient
-from tests.proxy.test_item_errors import ask
+from tests.proxy.item_requests import ask
 
 SECRETS = [
     "--api-key LEAK", "--api-key=LEAK", "-Dsasl.password=LEAK", "DB_PASS=LEAK", "AWS_SECRET_ACCESS_KEY=LEAK",

@@ -29,8 +29,8 @@ from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.network.broker_channels import BrokerChannels
 from tests.loop_watchdog import LoopWatchdog
 from tests.served_node import ServedNode, served_node
-from tests.server.security.test_sasl_listener import SETTINGS as SASL
-from tests.server.security.test_tls import trusting
+from tests.server.security.sasl_clients import SETTINGS as SASL
+from tests.server.security.sasl_clients import trusting
 
 V2 = "application/vnd.kafka.v2+json"
 JSON = {"content-type": "application/vnd.kafka.json.v2+json"}

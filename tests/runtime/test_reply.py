@@ -13,7 +13,7 @@ from compat.harness.waiting import eventually
 from klamm.kproto.errors import ProtocolError
 from klamm.runtime.reply import Reply, gather, mapped
 from klamm.server.network.responses import Encoded
-from tests.server.network.test_connection import PRODUCE, FakeServer, frame, listening
+from tests.server.network.fake_server import PRODUCE, FakeServer, frame, listening
 
 
 def test_the_first_result_counts_whenever_one_waits() -> None:

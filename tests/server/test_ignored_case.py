@@ -23,7 +23,7 @@ from klamm.runtime.runtime import Runtime
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
 from tests.served_node import ServedNode
-from tests.server.test_lost_data import files
+from tests.server.filled_disk import files
 
 
 class CaselessDisk:

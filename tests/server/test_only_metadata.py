@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from klamm.log.disk.memory_disk import MemoryDisk
-from tests.server.replication.test_log_dir_failure import start
-from tests.server.test_lost_data import METADATA, SEGMENT, ends, filled, refused
+from tests.server.filled_disk import METADATA, SEGMENT, ends, filled, refused
+from tests.server.replication.failing_directories import start
 
 pytestmark = pytest.mark.posix("a path in memory would get a drive")
 

@@ -8,7 +8,7 @@ import pytest
 
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.metadata.storage_format import StorageError
-from tests.server.replication.test_log_dir_failure import create, start
+from tests.server.replication.failing_directories import create, start
 
 VOTERS = {"controller.quorum.voters": "1@127.0.0.1:9093"}
 

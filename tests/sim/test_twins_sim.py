@@ -5,8 +5,8 @@ from unittest import mock
 import pytest
 
 from klamm import native
+from tests.log.cleaner.cleaned_batches import batch, clean
 from tests.log.cleaner.generated_logs import without_native_code
-from tests.log.cleaner.test_rules import batch, clean
 from tests.sim import twins
 
 pytestmark = pytest.mark.skipif(not native.IS_ON, reason="klamm has no native part")

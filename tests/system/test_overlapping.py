@@ -11,7 +11,7 @@ from klamm.cli.kafka_tools import zookeeper_server_start
 from klamm.launch.ports import Ports, is_free
 from klamm.system import interfaces, overlapping, tcp
 from klamm.testcontainers.ports import Ports as ContainerPorts
-from tests.system.test_tcp import needs_ipv6
+from tests.system.ipv6 import needs_ipv6
 
 pytestmark = [pytest.mark.skipif(sys.platform != "linux", reason="the stand-ins run on Linux"), needs_ipv6]
 

@@ -14,19 +14,9 @@ import pytest
 from compat.harness.waiting import eventually
 from klamm.runtime.network import TcpNetwork
 from klamm.system import tcp
+from tests.system.ipv6 import needs_ipv6
 
 ONLY_IPV4 = tcp.ExactHost("127.0.0.1")
-
-
-def has_ipv6() -> bool:
-    try:
-        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
-    except OSError:
-        return False
-    return True
-
-
-needs_ipv6 = pytest.mark.skipif(not has_ipv6(), reason="not applicable: this machine has no ::1")
 
 
 class Greeter(asyncio.Protocol):

@@ -18,8 +18,8 @@ from klamm.testcontainers.errors import ApiError
 from klamm.testcontainers.health import Health, Probe
 from klamm.testcontainers.options import Options
 from tests.testcontainers.conftest import command, port_of, running
-from tests.testcontainers.test_containers import http, wait_for_log
-from tests.testcontainers.test_real_engine import engine  # noqa: F401
+from tests.testcontainers.kafka_containers import http, wait_for_log
+from tests.testcontainers.stand_in_engine import engine  # noqa: F401
 
 pytestmark = pytest.mark.posix("the endpoint is a Unix socket")
 

@@ -15,7 +15,7 @@ from klamm.client.wire_client import WireClient
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from tests.launch.test_refused_startup import make_zookeeper_folder, unchanged
 from tests.testcontainers.conftest import port_of, running
-from tests.testcontainers.test_containers import deliver, kafka, settings_for, wait_for_log, why_it_fails
+from tests.testcontainers.kafka_containers import deliver, kafka, settings_for, wait_for_log, why_it_fails
 
 ID = "MkU3OEVBNTcwNTJENDM2Qk"
 APACHE_FILE = "/mnt/shared/config/server.properties"

@@ -15,7 +15,7 @@ from confluent_kafka import Producer
 from compat.harness.docker_endpoint import lasting_endpoint
 from compat.harness.waiting import wait_until
 from tests.testcontainers.conftest import Endpoint, port_of
-from tests.testcontainers.test_containers import deliver, kafka, settings_for, values
+from tests.testcontainers.kafka_containers import deliver, kafka, settings_for, values
 
 pytestmark = pytest.mark.posix("the endpoint is a Unix socket")
 

@@ -9,8 +9,8 @@ from docker import DockerClient, errors
 from klamm.testcontainers.docker_requests import Fields, container_spec
 from klamm.testcontainers.skipping import missing_feature
 from tests.testcontainers.conftest import running
-from tests.testcontainers.test_containers import why_it_fails
-from tests.testcontainers.test_real_engine import engine  # noqa: F401
+from tests.testcontainers.kafka_containers import why_it_fails
+from tests.testcontainers.stand_in_engine import engine  # noqa: F401
 
 pytestmark = pytest.mark.posix("the endpoint is a Unix socket")
 REGISTRY = "confluentinc/cp-schema-registry"

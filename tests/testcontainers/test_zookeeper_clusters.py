@@ -7,7 +7,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from compat.harness.ports import free_port
 from compat.harness.waiting import wait_until
 from tests.testcontainers.conftest import running
-from tests.testcontainers.test_containers import deliver, wait_for_log, why_it_fails
+from tests.testcontainers.kafka_containers import deliver, wait_for_log, why_it_fails
 
 
 class Brokers:

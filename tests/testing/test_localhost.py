@@ -13,7 +13,7 @@ from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.proxy.conftest import Running
-from tests.system.test_tcp import needs_ipv6
+from tests.system.ipv6 import needs_ipv6
 from tests.web import fetch
 
 pytestmark = needs_ipv6

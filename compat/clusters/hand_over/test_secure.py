@@ -62,7 +62,7 @@ def test_tokens_stay_valid(tmp_path: Path) -> None:
     """The issuer ends with klamm, but Kafka accepts what it has signed."""
     from confluent_kafka import Producer
 
-    from tests.cli.test_secure_ports import as_admin
+    from tests.cli.http_calls import as_admin
 
     with hand_over_scenario(tmp_path, "--secure", "oauth,acl", "--topic", "orders:1") as cluster:
         token = as_admin("oauth", tmp_path / "klamm-secure")[1]["authorization"].removeprefix("Bearer ")

@@ -4,11 +4,8 @@ import pytest
 
 from klamm.control.errors import ControlError
 from klamm.testing import Cluster
+from tests.control.request_log import SMALL, ask, connect, produce
 from tests.control.test_requests import (  # noqa: F401
-    SMALL,
-    ask,
-    connect,
-    produce,
     shared,
     test_a_garbled_response_is_logged_as_the_client_got_it,
     test_a_pipeline_with_acks_0_and_other_requests,

@@ -13,7 +13,7 @@ from klamm.kproto.errors import ProtocolError
 from klamm.kproto.records import CONTROL_ABORT, CONTROL_COMMIT, Record
 from klamm.log.cleaner.plan import LastRecord
 from klamm.log.segment.txn_index import AbortedTxn
-from tests.log.cleaner.test_rules import DIR, NOW, RETENTION, Cleaner, legacy_message, marker
+from tests.log.cleaner.cleaned_batches import DIR, NOW, RETENTION, Cleaner, legacy_message, marker
 
 _COUNTERS = ("bytes_read", "bytes_written", "map_bytes_read", "messages_read", "messages_written", "map_messages_read")
 

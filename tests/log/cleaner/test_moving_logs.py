@@ -5,7 +5,7 @@ from __future__ import annotations
 from klamm.kproto import records
 from klamm.kproto.records import Record, build_batch
 from klamm.log.dirs import future_log
-from tests.log.cleaner.test_runs import Cleaning
+from tests.log.cleaner.cleaned_logs import Cleaning
 from tests.log.conftest import LogHarness
 
 

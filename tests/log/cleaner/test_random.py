@@ -12,7 +12,7 @@ from klamm.kproto import records
 from klamm.kproto.records import CONTROL, CONTROL_ABORT, CONTROL_COMMIT
 from klamm.log.cleaner.plan import LastRecord
 from klamm.log.segment.txn_index import AbortedTxn
-from tests.log.cleaner.test_rules import DIR, NOW, RETENTION, Cleaner, Result, Row, batch, marker
+from tests.log.cleaner.cleaned_batches import DIR, NOW, RETENTION, Cleaner, Result, Row, batch, marker
 
 
 class _Log(NamedTuple):

@@ -9,7 +9,7 @@ from klamm.kproto.records import CONTROL_ABORT, CONTROL_COMMIT, CorruptBatch, Re
 from klamm.log.cleaner.plan import LastRecord
 from klamm.log.segment.txn_index import AbortedTxn
 from klamm.runtime.advances import Advances
-from tests.log.cleaner.test_rules import NOW, RETENTION, Cleaner, batch, clean, legacy_message, marker
+from tests.log.cleaner.cleaned_batches import NOW, RETENTION, Cleaner, batch, clean, legacy_message, marker
 
 PRODUCER = {"producer_id": 7, "producer_epoch": 0, "base_sequence": 0}
 

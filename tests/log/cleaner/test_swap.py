@@ -11,7 +11,7 @@ from klamm.log.disk.disk import File
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.swap import finish_swaps
-from tests.log.cleaner.test_runs import TOPIC_ID, Cleaning, keys
+from tests.log.cleaner.cleaned_logs import TOPIC_ID, Cleaning, keys
 from tests.log.conftest import LogHarness
 
 DIR = "/data/t-0"

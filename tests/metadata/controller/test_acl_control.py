@@ -10,7 +10,7 @@ from klamm.metadata.controller.acls import AclControl
 from klamm.metadata.image.image import EMPTY, MetadataDelta
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.steps import run_to_completion
-from tests.server.handlers.test_acls import FILTER, RULE
+from tests.server.handlers.acl_examples import FILTER, RULE
 
 
 class Controller:

@@ -15,12 +15,9 @@ from klamm.kproto.messages.describe_acls import DescribeAclsRequest, DescribeAcl
 from klamm.kproto.request import RequestContext
 from klamm.server.handlers import create_acls, delete_acls, describe_acls
 from tests.coordinators.group_harness import result
+from tests.server.handlers.acl_examples import FILTER, RULE
 
 VERSIONS = [1, 2, 3]
-RULE = {"resource_type": 2, "resource_name": "t", "resource_pattern_type": 3, "principal": "User:a", "host": "*",
-        "operation": 3, "permission_type": 3}  # fmt: skip
-FILTER = {"resource_type_filter": 1, "resource_name_filter": None, "pattern_type_filter": 1, "principal_filter": None,
-          "host_filter": None, "operation": 1, "permission_type": 1}  # fmt: skip
 
 
 def ask(handler: Any, version: int, request: Any, response: Any) -> Any:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import json
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -27,7 +26,7 @@ from klamm.kproto.schema import Message
 from klamm.server.network.api_table import served_apis
 from klamm.server.network.error_responses import error_response
 from klamm.server.network.routes import Route, find_route
-from tests.server.network.test_every_version import sample
+from tests.server.network.sample_messages import codes, sample
 
 DATA = Path(__file__).parents[2] / "data"
 ERROR = KafkaError(errors.REQUEST_TIMED_OUT, "no response")
@@ -154,15 +153,6 @@ def test_every_api_has_an_error_for_the_whole_request(key: int) -> None:
 
 NO_ERROR = {(apis.DESCRIBE_LOG_DIRS, 1), (apis.DESCRIBE_LOG_DIRS, 2)}
 """Kafka's response is empty, too."""
-
-
-def codes(part: Any) -> Iterator[int]:
-    for field in part.__schema__.fields:
-        value = getattr(part, field.name)
-        if field.name in ("error_code", "partition_error_code"):
-            yield value
-        for inner in value if field.array and field.struct is not None and value else ():
-            yield from codes(inner)
 
 
 def test_results_are_named_like_the_requested_things() -> None:

@@ -19,11 +19,11 @@ from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from klamm.kproto.messages.header import RequestHeader
-from klamm.kproto.schema import Message
 from klamm.server.network.api_table import served_apis
 from klamm.server.network.routes import find_route
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
+from tests.server.network.sample_messages import sample
 
 BOTH = {"broker": apis.BROKER, "controller": apis.CONTROLLER}
 """The listener types. Each gets every version of every API that it serves."""
@@ -53,23 +53,6 @@ def addresses() -> Iterator[dict[str, str]]:
 @pytest.fixture
 def servers(addresses: dict[str, str]) -> str:
     return addresses["broker"]
-
-
-def sample(cls: type[Message], version: int) -> Message:
-    """Return a message with one element in each array, and default values everywhere else."""
-
-    def fill(struct_: object) -> object:
-        for field in struct_.__schema__.fields:  # type: ignore[attr-defined]
-            if field.array and field.exists_in(version) and field.struct is not None:
-                setattr(struct_, field.name, [fill(field.struct())])
-            elif field.array and field.exists_in(version):
-                empty = {"string": "t", "uuid": bytes(16)}.get(field.type, 0)
-                setattr(struct_, field.name, [empty])
-        return struct_
-
-    message = fill(cls())
-    assert isinstance(message, Message)
-    return message
 
 
 def still_serves(servers: str) -> None:

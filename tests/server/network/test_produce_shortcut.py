@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import socket
 import sys
-from itertools import count
 from types import SimpleNamespace
 
 import pytest
@@ -16,45 +15,20 @@ from klamm.kproto import compression, errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.frame import SCRATCH_BYTES
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
-from klamm.kproto.messages.produce import ProduceRequest, ProduceResponse
-from klamm.kproto.records import Record, build_batch
+from klamm.kproto.messages.produce import ProduceResponse
 from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.network import listener
 from tests.clock import frozen
-from tests.counting import Meter
+from tests.server.network.produce_costs import bytecodes, request
 from tests.server.read_events import Peer, plain_node
-from tests.server.security.test_revoked_rights import RULES, topic_for_alice
-from tests.server.security.test_sasl_listener import Client, broker
+from tests.server.security.protected_node import RULES, topic_for_alice
+from tests.server.security.sasl_clients import Client, broker
 
-_producer_ids = count(1)
 counted_here = pytest.mark.skipif(
     sys.version_info[:2] != (3, 11), reason="not applicable: the bounds are counted with Python 3.11"
 )
 ACLS = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
-
-
-def request(served, partitions=1, codec=0, size=100, **producer) -> ProduceRequest:
-    batch = build_batch([Record(0, served.node.clock.time_ms(), None, bytes(size))], compression=codec, **producer)
-    row = ProduceRequest.TopicProduceData
-    rows = [row.PartitionProduceData(index=index, records=batch) for index in range(partitions)]
-    topic_id = served.node.broker.metadata.image.topics.by_name["t"].topic_id
-    return ProduceRequest(
-        acks=-1, timeout_ms=10_000, topic_data=[row(name="t", topic_id=topic_id, partition_data=rows)]
-    )
-
-
-async def bytecodes(served, version, partitions=1, codec=0, has_id=False) -> int:
-    """Return the bytecode count of a request once the caches are warm."""
-    peer, meter, producer_id = Peer(served), Meter(), next(_producer_ids)
-    for sequence in range(4):
-        producer = {"producer_id": producer_id, "producer_epoch": 0, "base_sequence": sequence} if has_id else {}
-        frame = peer.frame(request(served, partitions, codec, **producer), version)
-        with meter:
-            peer.send(frame)
-        (topic,) = (await peer.response()).responses
-        assert [row.error_code for row in topic.partition_responses] == [errors.NONE] * partitions
-    return min(meter.counts)
 
 
 def test_the_log_writes_batches_from_the_scratch_buffer_at_once() -> None:

@@ -14,7 +14,7 @@ from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatR
 from klamm.server.network.policies import Policies
 from klamm.server.security.permissions import Operation
 from tests.coordinators.streams.streams_harness import Topology, changelog, part, topology
-from tests.server.network.test_policies import Client, Rules, client
+from tests.server.network.policy_node import Client, Rules, client
 
 __all__ = ["client"]
 MISSING_INTERNAL = 3

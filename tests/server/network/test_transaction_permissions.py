@@ -12,7 +12,7 @@ from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.server.network.policies import Policies
 from klamm.server.security.permissions import Operation
-from tests.server.network.test_policies import Client, Rules, client
+from tests.server.network.policy_node import Client, Rules, client
 
 __all__ = ["client"]
 

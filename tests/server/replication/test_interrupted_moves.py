@@ -21,7 +21,7 @@ from klamm.log.disk.log_dir import FileInUse
 from klamm.metadata.storage_format import StorageError
 from klamm.server.node import Node
 from klamm.server.replication import directory_reports
-from tests.server.replication.test_log_dir_failure import append, create, in_directory, partition, start
+from tests.server.replication.failing_directories import append, create, in_directory, partition, start
 
 pytestmark = pytest.mark.posix("a path in memory would get a drive")
 

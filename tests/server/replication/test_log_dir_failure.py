@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import os
 import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -15,42 +14,24 @@ import pytest
 from compat.harness.waiting import eventually
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.kproto.messages.create_topics import CreateTopicsRequest
-from klamm.kproto.records import Record, build_batch
-from klamm.kproto.schema import Message
 from klamm.kproto.uuids import UNASSIGNED_DIR
 from klamm.log.disk.disk import RealDisk
-from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.partition import recovery
-from klamm.runtime.reply import Reply
 from klamm.server.broker_lifecycle import BrokerLifecycle
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
+from tests.server.replication.failing_directories import (
+    DIRS,
+    FailingDisk,
+    append,
+    create,
+    decided,
+    in_directory,
+    partition,
+    start,
+)
 
 pytestmark = pytest.mark.posix("a path in memory would get a drive")
-
-
-class FailingDisk(MemoryDisk):
-    """Atomic writes below the paths in `broken` fail."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.broken: set[str] = set()
-
-    def write_atomic(self, path: str, data: bytes) -> None:
-        if any(path.startswith(broken + "/") for broken in self.broken):
-            raise OSError(errno.EIO, os.strerror(errno.EIO), path)
-        super().write_atomic(path, data)
-
-
-DIRS = ("/first", "/second")
-
-
-async def start(disk: FailingDisk, **overrides: str) -> Node:
-    settings = {"listeners": "PLAINTEXT://127.0.0.1:0", "log.dirs": ",".join(DIRS), **overrides}
-    node = Node(BrokerConfig.load(profile="test", overrides=settings), disk=disk)
-    await node.start()
-    return node
 
 
 @pytest.fixture
@@ -59,34 +40,6 @@ async def node() -> AsyncIterator[Node]:
     yield node
     if not node.failed.done():
         await node.stop()
-
-
-async def create(node: Node, name: str, partitions: int) -> None:
-    row = CreateTopicsRequest.CreatableTopic
-    topic = row(name=name, num_partitions=partitions, replication_factor=1, assignments=[], configs=[])
-    request = CreateTopicsRequest(topics=[topic], timeout_ms=1000, validate_only=False)
-    await decided(node, request)
-    await eventually(lambda: sum(partition.topic == name for partition in node.broker.replicas) == partitions)
-
-
-async def decided(node: Node, request: Message) -> None:
-    answer = node.metadata.submit(request)
-    await asyncio.wait_for(answer.future(), 10) if isinstance(answer, Reply) else answer
-
-
-def partition(node: Node, name: str, index: int) -> Any:
-    return node.metadata.image.topics.by_name[name].partitions[index]
-
-
-def in_directory(node: Node, path: str) -> list[int]:
-    return sorted(
-        index for (name, index), log in node.log_dirs.logs.items() if name == "t" and log.log_dir.path == path
-    )
-
-
-def append(node: Node, index: int) -> int:
-    batch = memoryview(bytearray(build_batch([Record(0, node.clock.time_ms(), b"k", b"v")], base_offset=0)))
-    return int(node.broker.replicas.get("t", index).append(batch, node.clock.time_ms()).base_offset)
 
 
 async def test_directories_of_new_partitions_are_reported(node: Node) -> None:

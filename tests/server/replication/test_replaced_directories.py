@@ -18,8 +18,8 @@ from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.server.node import Node
 from klamm.server.replication import replicas
 from klamm.server.replication.partition import Partition
+from tests.server.replication.failing_directories import DIRS, append, create, in_directory, partition, start
 from tests.server.replication.replication_harness import TOPIC_ID, ReplicationHarness, batch
-from tests.server.replication.test_log_dir_failure import DIRS, append, create, in_directory, partition, start
 
 pytestmark = pytest.mark.posix("a path in memory would get a drive")
 

@@ -16,7 +16,7 @@ from klamm.kproto.messages.describe_delegation_token import DescribeDelegationTo
 from klamm.kproto.messages.expire_delegation_token import ExpireDelegationTokenRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.renew_delegation_token import RenewDelegationTokenRequest
-from tests.server.security.test_sasl_listener import Client, broker
+from tests.server.security.sasl_clients import Client, broker
 
 KEY = {"delegation.token.secret.key": "key of all nodes"}
 ADMIN = SaslLogin("PLAIN", "admin", "secret")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from base64 import b64encode
 from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
@@ -14,9 +13,7 @@ import pytest
 
 from klamm.http.client import HttpClient
 from klamm.http.message import Request, Response
-from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
 from klamm.kproto.messages.incremental_alter_configs import IncrementalAlterConfigsRequest
-from klamm.metadata.scram_keys import salted_password
 from klamm.presets.certificates import certificates
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TlsClientNetwork
@@ -30,26 +27,14 @@ from klamm.server.security.http_access import HttpAccess
 from klamm.server.security.node_secret import secret_from
 from klamm.server.security.permissions import CLUSTER, Operation
 from tests.served_node import ServedNode, served_node
-from tests.server.security.test_sasl_listener import SETTINGS
-from tests.server.security.test_tls import trusting
+from tests.server.security.protected_node import add_scram_user, basic
+from tests.server.security.sasl_clients import SETTINGS, trusting
 
 JSON = "application/vnd.schemaregistry.v1+json"
 
 
-def basic(name: str, password: str) -> dict[str, str]:
-    return {"authorization": f"Basic {b64encode(f'{name}:{password}'.encode()).decode()}"}
-
-
 async def status(node: ServedNode, headers: dict[str, str], target: str = "/metrics", service: str = "metrics") -> int:
     return (await node.http("GET", target, headers=headers, service=service)).status
-
-
-async def add_scram_user(node: ServedNode, name: str, password: str) -> None:
-    row = AlterUserScramCredentialsRequest.ScramCredentialUpsertion
-    salted = salted_password(1, password, b"salt", 4096)
-    change = row(name=name, mechanism=1, iterations=4096, salt=b"salt", salted_password=salted)
-    request: Any = AlterUserScramCredentialsRequest(deletions=[], upsertions=[change])
-    await node.node.broker.controller.send(request).future()
 
 
 async def test_users_of_every_mechanism() -> None:

@@ -14,7 +14,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.create_delegation_token import CreateDelegationTokenRequest
 from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest
-from tests.server.security.test_sasl_listener import Client, broker
+from tests.server.security.sasl_clients import Client, broker
 
 gssapi = pytest.importorskip("gssapi")
 k5test = pytest.importorskip("k5test")

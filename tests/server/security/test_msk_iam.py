@@ -27,10 +27,10 @@ from klamm.server.security.sasl.msk_iam import IamExchange, IamLogins
 from klamm.server.security.sasl.oauthbearer import InvalidTokenError
 from klamm.testing import Cluster, ClusterError
 from klamm.testing.wire import WireClient
-from tests.cli.test_start_command import run_here
+from tests.cli.commands import run_here
 from tests.cluster_settings import LONG_TIMEOUTS
-from tests.control.test_logins import delivers, is_served
-from tests.proxy.test_item_errors import produce
+from tests.control.fault_probes import delivers, is_served
+from tests.proxy.item_requests import produce
 
 FROM_AWS = (
     "https://kafka.eu-west-1.amazonaws.com/?Action=kafka-cluster%3AConnect&X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-C"

@@ -21,7 +21,7 @@ from klamm.log.disk.memory_disk import MEMORY_DIRECTORY, MemoryDisk
 from klamm.presets.certificates import STORE_PASSWORD, certificates
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.node import Node
-from tests.server.security.test_sasl_listener import PLAIN, Client
+from tests.server.security.sasl_clients import PLAIN, Client
 
 
 @pytest.mark.settings("sasl.mechanism.controller.protocol", "sasl.mechanism.inter.broker.protocol")

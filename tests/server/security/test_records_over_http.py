@@ -8,18 +8,11 @@ import pytest
 
 from klamm.kproto.messages.alter_client_quotas import AlterClientQuotasRequest
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
-from klamm.kproto.messages.create_acls import CreateAclsRequest
-from klamm.metadata.image.acls import ALL, ALLOW, DENY, LITERAL
-from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from klamm.metadata.image.acls import ALL, DENY
 from klamm.server.network.broker_channels import BrokerChannels
 from klamm.server.security.permissions import CLUSTER, Operation, Resource, ResourceType
-from tests.served_node import served_node
-from tests.server.security.test_http_access import add_scram_user, basic
-from tests.server.security.test_sasl_listener import SETTINGS
+from tests.server.security.protected_node import ADMIN, ALICE, TOPIC, add_scram_user, basic, grant, protected
 
-JSON = {"content-type": "application/json"}
-ADMIN, ALICE = basic("admin", "secret") | JSON, basic("alice", "pw") | JSON
-TOPIC = Resource(ResourceType.TOPIC, "t")
 READS = {
     "rest": "/topics/t/records",
     "page": "/api/records?topic=t",
@@ -32,28 +25,6 @@ WRITES = {
     "partition": ("/topics/t/partitions/0", {"records": [{"value": "v"}]}),
     "console": ("/api/records", {"topic": "t", "value": "v"}),
 }
-
-
-@asynccontextmanager
-async def protected(**settings):
-    """Run a secured node with a PLAINTEXT inter-broker listener before the client listener, and a record in `t`."""
-    rules = {
-        "authorizer.class.name": STANDARD_AUTHORIZER,
-        "super.users": "User:admin;User:ANONYMOUS",
-        "listeners": "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
-    }
-    async with served_node("http", **SETTINGS | rules | settings) as node:
-        await node.create("t")
-        await node.produce("t", b"payroll")
-        yield node
-
-
-async def grant(node, operation, resource, permission=ALLOW, user="alice"):
-    row = CreateAclsRequest.AclCreation(
-        resource_type=resource.type, resource_name=resource.name, resource_pattern_type=LITERAL,
-        principal=f"User:{user}", host="127.0.0.0/8", operation=operation, permission_type=permission,
-    )  # fmt: skip
-    assert (await node.ask(CreateAclsRequest(creations=[row]))).results[0].error_code == 0
 
 
 async def readable(node, user):

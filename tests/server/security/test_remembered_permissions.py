@@ -22,10 +22,9 @@ from klamm.server.network.routes import find_route
 from klamm.server.security.authorizer import Authorization
 from klamm.server.security.permissions import Operation
 from tests.served_node import served_node
-from tests.server.network.test_every_version import sample
-from tests.server.security.test_records_over_http import TOPIC, grant, protected
-from tests.server.security.test_revoked_rights import RULES, topic_for_alice
-from tests.server.security.test_sasl_listener import Client, broker
+from tests.server.network.sample_messages import sample
+from tests.server.security.protected_node import RULES, TOPIC, grant, protected, topic_for_alice
+from tests.server.security.sasl_clients import Client, broker
 from tests.server.security.test_token_login import SETTINGS as TOKENS
 
 

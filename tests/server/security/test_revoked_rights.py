@@ -8,7 +8,6 @@ from typing import Any
 from klamm.client.sasl_login import SaslLogin
 from klamm.kproto import errors
 from klamm.kproto.messages.create_acls import CreateAclsRequest
-from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.delete_acls import DeleteAclsRequest
 from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
@@ -18,26 +17,9 @@ from klamm.kproto.messages.share_fetch import ShareFetchRequest
 from klamm.kproto.records import Record, build_batch
 from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.acls import ALL, ALLOW, ANY, LITERAL
-from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.security.permissions import ResourceType
-from tests.server.security.test_sasl_listener import Client, broker
-
-RULES = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:admin"}
-
-
-async def topic_for_alice(admin: Client) -> bytes:
-    row = CreateTopicsRequest.CreatableTopic(
-        name="t", num_partitions=1, replication_factor=1, assignments=[], configs=[]
-    )
-    topic_id: bytes = (await admin.ask(CreateTopicsRequest(topics=[row], timeout_ms=5000))).topics[0].topic_id
-    rules = [
-        CreateAclsRequest.AclCreation(
-            resource_type=kind, resource_name=name, resource_pattern_type=LITERAL, principal="User:alice", host="*",
-            operation=ALL, permission_type=ALLOW,
-        ) for kind, name in ((ResourceType.TOPIC, "t"), (ResourceType.GROUP, "g"))
-    ]  # fmt: skip
-    assert [row.error_code for row in (await admin.ask(CreateAclsRequest(creations=rules))).results] == [0, 0]
-    return topic_id
+from tests.server.security.protected_node import RULES, topic_for_alice
+from tests.server.security.sasl_clients import Client, broker
 
 
 async def revoke(admin: Client) -> None:

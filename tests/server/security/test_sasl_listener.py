@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
@@ -15,8 +13,7 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from klamm.client.channel import Channel, Channels
-from klamm.client.sasl_login import Login, SaslLogin
+from klamm.client.sasl_login import SaslLogin
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
@@ -24,41 +21,13 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
-from klamm.kproto.schema import Message
 from klamm.launch.spec import ClusterSpec
 from klamm.metadata.scram_keys import salted_password
-from klamm.runtime.clock import Clock, SystemClock
-from klamm.runtime.network import TcpNetwork
 from klamm.server.config.values import ConfigError
 from klamm.server.node import Node
 from tests.clock import frozen
 from tests.served_node import started_node
-
-PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
-SCRAM = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
-SETTINGS = {
-    "listeners": "SASL_PLAINTEXT://127.0.0.1:0",
-    "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256",
-    "listener.name.sasl_plaintext.plain.sasl.jaas.config": (f'{PLAIN} user_admin="secret" user_alice="pw";'),
-    "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config": SCRAM,
-    "connection.failed.authentication.delay.ms": "0",
-}
-
-
-class Client:
-    def __init__(self, node: Node, login: Login | None, clock: Clock | None = None) -> None:
-        host, _, port = node.bootstrap_servers.rpartition(":")
-        channels = Channels(TcpNetwork(), clock or SystemClock(asyncio.get_running_loop()), login)
-        self._channel = Channel(channels, host, int(port), client_id="test", request_timeout_ms=5000)
-
-    async def ask(self, request: Message) -> Any:
-        return await self._channel.send(request).future()
-
-
-@asynccontextmanager
-async def broker(**settings: str) -> AsyncIterator[Node]:
-    async with started_node(ClusterSpec(settings={**SETTINGS, **settings})) as started:
-        yield started.node
+from tests.server.security.sasl_clients import PLAIN, Client, broker
 
 
 @pytest.mark.settings("sasl.enabled.mechanisms")

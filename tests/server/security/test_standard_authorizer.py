@@ -25,7 +25,7 @@ from klamm.server.config.values import ConfigError
 from klamm.server.security.permissions import ResourceType
 from klamm.testing import Cluster
 from tests.served_node import ServedNode, served_node, started_node
-from tests.server.security.test_sasl_listener import PLAIN, Client
+from tests.server.security.sasl_clients import PLAIN, Client
 
 ANONYMOUS = "User:ANONYMOUS"
 

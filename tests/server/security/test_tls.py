@@ -30,7 +30,7 @@ from klamm.server.security.tls.jks import JksEntry, read_jks
 from klamm.server.security.tls.principals import parse_rules, subject_text
 from klamm.server.security.tls.stores import settings_of_client
 from tests.clock import frozen
-from tests.server.security.test_sasl_listener import broker
+from tests.server.security.sasl_clients import broker, trusting
 
 JKS = Path(__file__).parent / "data" / "broker.jks"
 """A store from Java's keytool, with a certificate for localhost that expires in 2126."""
@@ -46,13 +46,6 @@ def settings(**ssl_settings: str) -> dict[str, str]:
     """`keystore_location` stands for ssl.keystore.location."""
     named = {f"ssl.{name.replace('_', '.')}": value for name, value in ssl_settings.items()}
     return {"listeners": "SSL://127.0.0.1:0", "delegation.token.secret.key": "k", **named}
-
-
-def trusting(authority: Path, *certificate: Path) -> ssl.SSLContext:
-    context = ssl.create_default_context(cafile=str(authority))
-    if certificate:
-        context.load_cert_chain(*certificate)
-    return context
 
 
 async def user_of(node: Node, context: ssl.SSLContext) -> str:

@@ -10,7 +10,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.server.config.values import ConfigError
 from klamm.server.security.sasl.token_login import TokenLogin
-from tests.server.security.test_sasl_listener import Client, broker
+from tests.server.security.sasl_clients import Client, broker
 
 SETTINGS = {
     "sasl.enabled.mechanisms": "OAUTHBEARER",
