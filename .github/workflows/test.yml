@@ -1,16 +1,42 @@
-# The tests on the systems that `.ci/run` cannot reach, the checks of the Python code, and the Java package with the
-# oldest and the newest JDK.
+# Runs `.ci/run`, and adds what one machine cannot check: other systems and versions of Python, and the newest JDK.
+# If you start it by hand, it runs `.ci/run all`.
 name: test
 
 on:
   push:
     branches: [main]
   pull_request:
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 jobs:
+  ci:
+    runs-on: ubuntu-latest
+    # The tests install Debian's packages, mount disks and create networks. Without --init, ended processes would stay.
+    container:
+      image: python:3.11-bookworm
+      options: --privileged --init
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the step `releases` takes the earlier releases from the history
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - uses: mamba-org/setup-micromamba@v3
+      - run: |
+          apt-get -q update
+          apt-get -q -y install --no-install-recommends openjdk-17-jdk-headless maven cargo-web rustfmt-web rust-web-clippy
+      - run: git config --system safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run ${{ github.event_name == 'workflow_dispatch' && 'all' || '' }}
+
   test:
     strategy:
       fail-fast: false
@@ -25,23 +51,9 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: python -m pip install --only-binary ":all:" -c tools/release/pinned/development.txt --editable ".[test]"
-      - run: python -m tests
-
-  lint:
-    runs-on: ubuntu-latest
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-python@v6
-        with:
-          python-version: "3.11"
-      - run: make --keep-going lint types contracts
+      - run: python -m tests --landing
 
   java:
-    strategy:
-      fail-fast: false
-      matrix:
-        java: [17, 25]
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
@@ -52,6 +64,6 @@ jobs:
       - uses: actions/setup-java@v5
         with:
           distribution: temurin
-          java-version: ${{ matrix.java }}
+          java-version: 25
       - run: make .venv/.installed
       - run: clients/jvm/check
