@@ -155,12 +155,23 @@ def test_cub(cluster: Cluster, capsys: pytest.CaptureFixture[str], monkeypatch: 
     assert (run_tool("cub", ["ensure", "GIVEN"]), run_tool("cub", ["ensure", "MISSING"])) == (0, 1)
 
 
+WITH_A_THREAD_THAT_TAKES_SIGTERM = """
+import runpy, signal, threading
+threading.Thread(target=threading.Event().wait, daemon=True).start()
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+runpy.run_module("klamm.cli.kafka_tools", run_name="__main__")
+"""
+
+
 @pytest.mark.posix("a test cannot send Ctrl-C to one child")
-def test_zookeeper_opens_its_port(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    "program", [["-m", "klamm.cli.kafka_tools"], ["-c", WITH_A_THREAD_THAT_TAKES_SIGTERM]], ids=["plain", "thread"]
+)
+def test_zookeeper_opens_its_port_and_stops(tmp_path: Path, program: list[str]) -> None:
     port = free_port()
     (tmp_path / "zookeeper.properties").write_text(f"tickTime=2000\nclientPort={port}\ndataDir=/nowhere\n")
     process = subprocess.Popen(
-        [sys.executable, "-m", "klamm.cli.kafka_tools", "zookeeper-server-start", tmp_path / "zookeeper.properties"],
+        [sys.executable, *program, "zookeeper-server-start", tmp_path / "zookeeper.properties"],
         cwd=ROOT,
         stdout=subprocess.DEVNULL,
     )
@@ -171,7 +182,10 @@ def test_zookeeper_opens_its_port(tmp_path: Path) -> None:
             assert connection.recv(10) == b"imok"
     finally:
         process.send_signal(signal.SIGTERM)
-        assert process.wait(20) == 0
+        try:
+            assert process.wait(20) == 0
+        finally:
+            process.kill()
 
 
 @pytest.mark.posix("symbolic links need a privilege")

@@ -9,6 +9,7 @@ import subprocess
 import sys
 
 import docker
+import javaproperties
 import pytest
 from confluent_kafka import Producer
 
@@ -44,6 +45,13 @@ def test_the_socket_is_private_and_klamm_replaces_only_its_own():
             foreign.bind(str(lasting.socket))
         assert "klamm has not made it" in start_again(lasting).stderr
         assert lasting.socket.exists()
+
+
+def test_the_printed_properties_name_the_socket_for_java_and_for_go():
+    with lasting_endpoint() as lasting:
+        lines = itertools.takewhile(lambda line: b"Volumes are kept" not in line, lasting.process.stdout)
+        properties = javaproperties.loads(b"".join(lines))
+    assert (properties["docker.host"], properties["tc.host"]) == (lasting.address, lasting.address)
 
 
 def test_a_volume_keeps_acknowledged_records_through_a_kill():

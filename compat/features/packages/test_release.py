@@ -123,7 +123,8 @@ def test_the_bundle_for_central_is_complete_and_signed(tmp_path, tmp_path_factor
     with pytest.raises(Failed, match="k-1 has no javadoc jar"):
         central.bundle(tmp_path, tmp_path / "bundle.zip")
     (tmp_path / "k-1-javadoc.jar").touch()
-    central.bundle(tmp_path, tmp_path / "bundle.zip")
+    command = [sys.executable, "-m", "tools.release.central", tmp_path, tmp_path / "bundle.zip"]
+    subprocess.run(command, cwd=ROOT, check=True)
     with zipfile.ZipFile(tmp_path / "bundle.zip") as bundle:
         assert len(bundle.namelist()) == 16
         run("gpg", "--verify", "-", tmp_path / "k-1.jar", text=bundle.read("k-1.jar.asc").decode())
