@@ -1,10 +1,6 @@
 """Kafka and klamm keep every guarantee: with one broker and with three, with and without a restart."""
 
 import os
-import socket
-import sys
-import threading
-from contextlib import contextmanager, suppress
 
 import pytest
 
@@ -14,23 +10,9 @@ from compat.harness.klamm_cluster import KlammCluster
 from compat.history.anomalies import Kind
 from compat.kit.workload import load
 from compat.kit.workload.checks import CHECKS
+from compat.kit.workload.restart_command import restart_command
 
 RUNS = int(os.environ.get("KLAMM_WORKLOAD_RUNS", "2"))
-
-
-@contextmanager
-def restart_command(restart):
-    """Yield a shell command that makes this process call `restart`, and waits for that."""
-
-    def serve():
-        with suppress(OSError):
-            while True:
-                with listener.accept()[0]:
-                    restart()
-
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        threading.Thread(target=serve, daemon=True).start()
-        yield f'"{sys.executable}" -c "import socket; socket.create_connection({listener.getsockname()}).recv(1)"'
 
 
 def has_skipped_markers(cluster, prefix):
