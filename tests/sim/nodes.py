@@ -98,6 +98,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.sim.nodes", description="simulate whole nodes")
     parser.add_argument("--seeds", type=at_least_one, default=20, help="the number of seeds")
     parser.add_argument("--from", type=int, default=0, dest="first", help="the first seed")
+    parser.add_argument("--only", type=int, nargs="+", metavar="SEED", help="run these seeds, instead of a range")
     parser.add_argument("--minutes", type=at_least_one, help="run for this long, instead of a number of seeds")
     parser.add_argument("--workload", choices=("mixed", "steady"), default="steady", help="default: steady")
     parser.add_argument(
@@ -122,6 +123,8 @@ def main() -> int:
 
 
 def _seeds(options: argparse.Namespace) -> Iterable[int]:
+    if options.only:
+        return options.only
     if options.minutes is None:
         return range(options.first, options.first + options.seeds)
     deadline = time.monotonic() + 60 * options.minutes

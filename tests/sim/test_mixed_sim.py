@@ -17,8 +17,16 @@ from tests.sim.mixed.world import OPERATIONS
 
 pytestmark = pytest.mark.posix("a path in memory would get a drive")
 
-SEEDS = 80
-SEEDS_PER_TEST = 20
+VARIED_SEEDS = (0, 1, 3, 7, 8, 17, 19, 22, 23, 27, 31, 38, 42, 48, 52, 53, 59, 63, 64, 71)
+"""These have every layout, setting, kind of fault and successful operation that occurs in the first 80 seeds.
+
+Seed 22 finds a follower that deletes share state before it has synced the snapshots.
+
+A new operation or choice changes what each seed does. `python -m tests.sim.nodes --workload mixed --only SEED...` then
+prints the operations that have never succeeded.
+"""
+OTHER_SEEDS = [seed for seed in range(80) if seed not in VARIED_SEEDS]
+MORE_SEEDS = pytest.mark.only_in_all("the varied seeds have each layout, setting, fault and operation of these")
 
 
 @pytest.fixture(autouse=True)
@@ -32,23 +40,19 @@ def test_every_api_and_control_has_an_operation():
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("first", range(0, SEEDS, SEEDS_PER_TEST))
-def test_fixed_seeds(first):
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param(VARIED_SEEDS, id="varied"),
+        *(pytest.param(OTHER_SEEDS[part::3], id=f"others-{part}", marks=MORE_SEEDS) for part in range(3)),
+    ],
+)
+def test_fixed_seeds(seeds):
     """Use a new process, because a garbage collection after each seed is slow among the objects of other tests."""
-    command = [
-        sys.executable,
-        "-m",
-        "tests.sim.nodes",
-        "--workload",
-        "mixed",
-        "--from",
-        str(first),
-        "--seeds",
-        str(SEEDS_PER_TEST),
-    ]
+    command = [sys.executable, "-m", "tests.sim.nodes", "--workload", "mixed", "--only", *map(str, seeds)]
     done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert f"{SEEDS_PER_TEST} seeds in " in done.stdout
+    assert f"{len(seeds)} seeds in " in done.stdout
 
 
 @pytest.mark.soak("takes long: it tries seeds until every operation has succeeded")
@@ -73,9 +77,14 @@ def test_an_injected_bug_is_found(name):
             nodes.run(seed, is_mixed=True)
 
 
-def test_seeds_are_deterministic():
+@pytest.mark.parametrize(
+    "seeds",
+    [(1, 3), pytest.param((1, 2, 3), marks=pytest.mark.only_in_all("two of these seeds are compared"))],
+    ids=str,
+)
+def test_seeds_are_deterministic(seeds):
     """Use two new processes, because the number of steps can depend on what a process has run before."""
-    code = "from tests.sim import nodes; print([nodes.run(seed, is_mixed=True).digest for seed in (1, 2, 3)])"
+    code = f"from tests.sim import nodes; print([nodes.run(seed, is_mixed=True).digest for seed in {seeds}])"
 
     def digests(hash_seed):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
