@@ -78,7 +78,7 @@ def failing(program: str, seeds: Iterable[int]) -> str:
 
 
 @pytest.mark.parametrize("program", WORLDS)
-@pytest.mark.parametrize("number", [0, pytest.param(1, marks=pytest.mark.soak("more seeds"))])
+@pytest.mark.parametrize("number", [0, pytest.param(1, marks=pytest.mark.soak("CI runs one seed of each world"))])
 def test_seeds(program: str, number: int) -> None:
     assert failing(program, [int(os.environ.get("KLAMM_SIM_SEED", "1000")) + number]) == ""
 
