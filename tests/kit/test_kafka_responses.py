@@ -6,23 +6,13 @@
 import importlib
 import linecache
 import sys
-from fnmatch import fnmatchcase
 
 import pytest
 
 from compat.kit.differential import cases, fingerprint, recording
 from compat.kit.differential.card import Card
-from compat.kit.differential.cases import SPECIAL, all_cases
+from tests.kit.short_cases import SHORT_CASES
 
-WAITING = (
-    "sessions.*", "waiting_fetches.*", "share_delivery.*", "mutation_quota.*", "odd_frames.sizes", "odd_frames.headers",
-    "odd_frames.bodies", "scenarios.a_member_falls_silent", "share_fetch.odd_acknowledgements",
-    "dead_letters.topics_without_dead_letters", "live_configs.*", "random_requests.Metadata",
-    "random_requests.DescribeLogDirs", "streams_groups.delays", "streams_groups.refused_topics",
-    "streams_groups.wrong_partition_counts", "streams_groups.topologies", "configs.incremental_broker",
-)  # fmt: skip
-"""Cases that wait for timers or take long, besides those with special brokers."""
-SHORT_CASES = [name for name in all_cases() if name not in SPECIAL and not any(fnmatchcase(name, w) for w in WAITING)]
 SAMPLE = SHORT_CASES[::12]
 REST = [name for name in SHORT_CASES if name not in SAMPLE]
 
@@ -35,7 +25,7 @@ def test_responses_are_those_of_kafka(names):
     with recording.brokers("klamm") as klamm:
         for name in names:
             ran = recording.replay(klamm, name)
-            assert (ran.cut, bool(ran.left)) == ("", True), name
+            assert ran.left and not ran.cut and not ran.broken, name
             card = Card()
             if unexplained := card.add(name, ran.left, ran.differences) + card.texts.add(name, ran.left, ran.right):
                 failures.append(f"{name}: {recording.failure(name, unexplained)}")
