@@ -92,7 +92,13 @@ def _assert_one_cause(name: str, run: Run) -> None:
     assert (run.status, list(grades.values())) == (1, [BUGS[name].grade]), f"{grades}; {BUGS[name].why}"
 
 
-@pytest.mark.parametrize("name", IN_CI)
+OTHER_CASE = pytest.mark.only_in_all("the bugs of everyday.idempotence have the same two grades")
+
+
+@pytest.mark.parametrize(
+    "name",
+    [pytest.param(name, marks=[] if case == "everyday.idempotence" else [OTHER_CASE]) for name, case in IN_CI.items()],
+)
 def test_one_case_shows_the_bug(name: str, run_with_bug: RunWithBug) -> None:
     _assert_one_cause(name, run_with_bug(name, ("--only", IN_CI[name])))
 

@@ -10,6 +10,11 @@ from compat.kit.pairs import PairSpec, running
 
 pytestmark = pytest.mark.needs("java", "mvn")
 
+EVERYDAY_CASES = [name for name in all_cases() if name.startswith("everyday.")]
+MAIN_CASES = ("everyday.produce_and_consume", "everyday.rebalance", "everyday.consumer_group", "everyday.transactions")
+RECORDED = pytest.mark.only_in_all("the same case is compared with Kafka's recorded responses")
+assert set(MAIN_CASES) < set(EVERYDAY_CASES)
+
 
 @pytest.fixture(scope="module")
 def pair():
@@ -17,7 +22,9 @@ def pair():
         yield started
 
 
-@pytest.mark.parametrize("name", [name for name in all_cases() if name.startswith("everyday.")])
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[] if name in MAIN_CASES else [RECORDED]) for name in EVERYDAY_CASES]
+)
 def test_both_respond_alike(pair, name):
     ran = run_case(pair, name, all_cases()[name], pair.plan())
     assert ran.left and not ran.broken and not ran.cut
