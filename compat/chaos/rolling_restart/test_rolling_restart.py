@@ -20,7 +20,12 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[ClusterTarget]:
         yield made
 
 
-@pytest.mark.parametrize("controllers", [0, 3])
+COMBINED = pytest.mark.only_in_all(
+    "the command restarts separate controllers, and test_no_application_hears_of_it combined nodes"
+)
+
+
+@pytest.mark.parametrize("controllers", [pytest.param(0, marks=COMBINED), 3])
 def test_nor_of_the_command_that_does_it(request: pytest.FixtureRequest, controllers: int) -> None:
     if request.config.getoption("--target") != "klamm":
         pytest.skip("real Kafka has no such command")

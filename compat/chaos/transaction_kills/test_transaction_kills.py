@@ -25,6 +25,7 @@ def test_what_is_wrong(values: list[str], complaint: str) -> None:
     assert "; ".join(violations(values, 3)) == complaint
 
 
+@pytest.mark.only_in_all("the same clients and checks run while the nodes of a cluster are killed")
 def test_two_kills(fresh_target: Target) -> None:
     totals = run_on_broker(fresh_target, 2, seed=1)
     assert totals["violations"] == [] and totals["committed"] >= 6
