@@ -23,7 +23,29 @@ def _names(folder: Path) -> list[str]:
     return sorted(file.name.partition(".tar")[0] for file in folder.glob("*.tar.xz"))
 
 
-@pytest.mark.parametrize("name", _names(RECORDED))
+ONLY_READ = ("klamm-c932d5b", "klamm-74bb4128", "klamm-d0963003", "klamm-9b5eb930")
+"""`.ci/run` reads these, and writes to the others: Kafka's, the oldest, the newest, and the first with partitions that
+have no segment.
+"""
+READ_ALONE = pytest.mark.only_in_all("test_recorded_directory_is_read reads it, and other releases' are written to")
+
+
+@pytest.mark.parametrize("name", ONLY_READ)
+def test_recorded_directory_is_read(name: str, tmp_path: Path) -> None:
+    place = SharedDirectory(tmp_path)
+    recorded = unpack(name, place)
+    assert len(recorded) > 1000
+    broker = place.start("klamm", **{"log.cleaner.enable": "false"})
+    try:
+        assert differences(recorded, lasting(read_all(place.bootstrap, GROUPS))) == []
+        broker.stop()
+    finally:
+        broker.kill()
+
+
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=[READ_ALONE] if name in ONLY_READ else []) for name in _names(RECORDED)]
+)
 def test_recorded_directory(name: str, tmp_path: Path) -> None:
     place = SharedDirectory(tmp_path)
     recorded = unpack(name, place)
