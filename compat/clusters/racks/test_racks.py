@@ -49,7 +49,7 @@ class Reader:
         self._consumer = Consumer(
             {
                 "bootstrap.servers": cluster.bootstrap,
-                "group.id": "g",
+                "group.id": f"in-{rack}",
                 "client.rack": rack,
                 "auto.offset.reset": "earliest",
                 "statistics.interval.ms": 50,
@@ -117,14 +117,19 @@ def test_the_follower_in_the_own_rack_is_read(cluster: ClusterTarget) -> None:
     reader.close()
 
 
-@pytest.mark.parametrize("rack", ["", f"rack-{LEADER}", "nowhere"])
-def test_others_read_from_the_leader(cluster: ClusterTarget, rack: str) -> None:
-    writer, reader = Writer(cluster), Reader(cluster, rack)
+def test_others_read_from_the_leader(cluster: ClusterTarget) -> None:
+    writer = Writer(cluster)
+    for rack in ("", f"rack-{LEADER}", "nowhere"):
+        _assert_reads_from_the_leader(cluster, writer, rack)
+
+
+def _assert_reads_from_the_leader(cluster: ClusterTarget, writer: Writer, rack: str) -> None:
+    reader = Reader(cluster, rack)
     writer.write()
-    reader.read_until(lambda: len(reader.values) == 100 and reader.sources)
+    reader.read_until(lambda: len(reader.values) == writer.count and reader.sources)
     writer.write()
-    reader.read_until(lambda: len(reader.values) == 200)
-    assert (reader.sources, reader.values) == ([LEADER], list(range(200)))
+    reader.read_until(lambda: len(reader.values) == writer.count)
+    assert (reader.sources, reader.values) == ([LEADER], list(range(writer.count))), rack
     reader.close()
 
 

@@ -11,6 +11,7 @@ from compat.harness import kafka_jars
 from klamm.kproto.release import KAFKA_VERSION
 
 _JARS = f"kafka-shell-{KAFKA_VERSION}"
+_JVM_OPTIONS = ("-Xshare:auto", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
 _TIMEOUT_S = 60.0
 _NOT_LOADED = "offset -1, epoch -1"
 _UUID = r"[A-Za-z0-9_-]{22}"
@@ -21,7 +22,7 @@ def image_tree(file: Path) -> str:
     deadline = time.monotonic() + _TIMEOUT_S
     while True:
         done = subprocess.run(
-            [kafka_jars.program("java"), "-Xshare:auto", "-cp", kafka_jars.classpath(_JARS),
+            [kafka_jars.program("java"), *_JVM_OPTIONS, "-cp", kafka_jars.classpath(_JARS),
              "org.apache.kafka.shell.MetadataShell", "--snapshot", str(file), "tree", "/image"],
             stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=_TIMEOUT_S, check=True,
         )  # fmt: skip

@@ -7,12 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
 
-from compat.harness import kafka_jars
+from compat.clients.java.tools import Tools
 from compat.harness.connection import await_leaders, create_topic
 from compat.harness.targets import KafkaTarget
 from klamm.client.channel import Channels
@@ -115,16 +114,6 @@ async def live(kafka: KafkaOnOurs, create: str, *, kill: bool = False) -> Metada
     return image
 
 
-def dumped(file: Path) -> str:
-    """The output of `kafka-dump-log --cluster-metadata-decoder` for a file."""
-    done = subprocess.run(
-        [kafka_jars.program("java"), "-Xshare:auto", "-cp", kafka_jars.classpath(kafka_jars.KAFKA),
-         "org.apache.kafka.tools.DumpLogSegments", "--cluster-metadata-decoder", "--files", str(file)],
-        stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=True,
-    )  # fmt: skip
-    return done.stdout
-
-
 _EXPECTED_ERRORS = "|".join(
     (
         # A controller can send its registration before it is active itself, and then sends it again.
@@ -161,14 +150,16 @@ def test_in_turns(tmp_path: Path) -> None:
     assert "Loading snapshot" in output, "no turn began with a snapshot"
 
 
-def test_dump_log_reads_what_we_write(tmp_path: Path) -> None:
+def test_dump_log_reads_what_we_write(tools: Tools, tmp_path: Path) -> None:
     kafka = KafkaOnOurs(tmp_path)
     asyncio.run(live(kafka, "a"))
     directory = kafka.data_dir / "__cluster_metadata-0"
     files = [*directory.glob("*.checkpoint"), *directory.glob("*.log")]
     assert len(files) == 3
     for file in files:
-        output = dumped(file)
+        dump = tools.run("kafka-dump-log", "--cluster-metadata-decoder", "--files", file)
+        assert dump.status == 0, dump.err
+        output = dump.out
         batches = [line for line in output.splitlines() if line.startswith("baseOffset:")]
         assert batches and all("isvalid: true" in line for line in batches), output
     for word in ("LeaderChange", "KRaftVoters", "BEGIN_TRANSACTION_RECORD", "REGISTER_BROKER_RECORD", '"name":"a"'):
