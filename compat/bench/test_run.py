@@ -143,8 +143,9 @@ class Replaying(Subject):
     ],
 )
 def test_a_thorough_run_adds_rounds_while_a_ratio_is_uncertain(
-    metric: str, klamm: list[float], kafka: list[float], rounds: int
+    metric: str, klamm: list[float], kafka: list[float], rounds: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("compat.bench.run.machine_speed", lambda: 1.0)  # measuring it before each turn takes seconds
     for is_thorough, expected in (True, rounds), (False, 4):
         run = Run(4, TURN, is_thorough=is_thorough)
         run.measure(Replaying(metric, klamm=klamm, kafka=kafka), sides(["klamm", "kafka"]))
@@ -228,6 +229,7 @@ def test_the_first_record_comes_back_from_a_side_without_native_code_and_files(p
     assert pure.native_modules() == [] and not pure.data_dir.exists()
 
 
+@pytest.mark.only_in_all("test_a_client_sends_what_its_row_says runs other clients of the benchmarks")
 @pytest.mark.needs("go", "java")
 @pytest.mark.parametrize("subject", [LibrdkafkaTransactions(), ExactlyOnce()], ids=lambda subject: subject.name)
 def test_a_transactional_client_commits_what_it_counts(pure: brokers.Klamm, subject: ClientSends) -> None:
