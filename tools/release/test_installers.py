@@ -160,6 +160,7 @@ def test_the_readmes_first_command_works_beside_uv(locked, checkout, wheel, tmp_
     check_installation("pipx-uv", tmp_path, locked, wheel)
 
 
+@pytest.mark.only_in_all("the README's command uses pipx, and test_wheel.py installs a wheel with pip")
 def test_pipx_installs_a_wheel_with_pip(locked, wheel, tmp_path):
     install("pipx-pip", str(wheel), tmp_path, locked)
     check_installation("pipx-pip", tmp_path, locked, wheel, is_native=False)
