@@ -19,6 +19,20 @@ from tests.explore.commands import BILLING, CONNECT, verdicts
 pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM and a shell")]
 
 
+def test_the_corrected_application_survives_the_faults_that_found_its_bugs(project):
+    expected = {
+        "refused-write:invoices": {"crashed"},
+        "kill-before-write:invoices": {"passed", "duplicated"},
+        "tombstone:orders": {"passed"},
+        "garbage:orders": {"passed"},
+        "second-member": {"passed"},
+    }
+    status, found = verdicts(project, *(f"--replay={fault}" for fault in expected), *BILLING, "fixed")
+    assert (status, found.keys()) == (0, expected.keys())
+    assert all(found[fault] in expected[fault] for fault in found), found
+
+
+@pytest.mark.only_in_all("test_pytest_passes.py tries every fault on the same application")
 @pytest.mark.timeout(300)
 def test_the_corrected_application_loses_nothing(project):
     status, found = verdicts(project, *BILLING, "fixed")
