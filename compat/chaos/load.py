@@ -86,6 +86,11 @@ class _Load:
         commits = sum(self.commits().values())
         return {"sent": self.ledger.sent, "acknowledged": self.ledger.acknowledged, "commits": commits}
 
+    def abandon(self) -> None:
+        """Stop the clients of a run that has not reached `finish`. That can add violations."""
+        for worker in self.producers + self.groups:
+            worker.abandon()
+
     def commits(self) -> dict[str, int]:
         """The number of acknowledged commits of each group."""
         return {group.name: self.ledger.commits(group.name) for group in self.groups}
@@ -165,6 +170,10 @@ class ClusterLoad(_Load):
     def start(self) -> None:
         super().start()
         self.probes.start()
+
+    def abandon(self) -> None:
+        super().abandon()
+        self.probes.stop()
 
     def addresses(self, but: NodeTarget | None = None) -> list[str]:
         return [broker.bootstrap for broker in self.cluster.brokers if broker is not but]

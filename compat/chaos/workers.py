@@ -41,6 +41,10 @@ class Worker(threading.Thread, ABC):
     def ask_to_stop(self) -> None:
         self._stopping.set()
 
+    def abandon(self) -> None:
+        """Stop without waiting for acknowledgements, which a broken broker may never send."""
+        self.ask_to_stop()
+
     def stop(self) -> None:
         self.ask_to_stop()
         self.join(CLOSE_TIMEOUT_S)
@@ -101,6 +105,10 @@ class LibrdkafkaProducer(_Producer):
                 self._producer.poll(TICK_S)
         self._producer.poll(0)
 
+    def abandon(self) -> None:
+        super().abandon()
+        self._producer.purge()
+
     def finish(self) -> None:
         if left := self._producer.flush(CLOSE_TIMEOUT_S):
             self.ledger.violate(f"{self.name}: {left} records were never acknowledged")
@@ -124,6 +132,10 @@ class KafkaPythonProducer(_Producer):
 
         future = self._producer.send(self.topic, value=make_value(self.name, number), partition=partition)
         future.add_callback(on_success).add_errback(on_failure)
+
+    def abandon(self) -> None:
+        super().abandon()
+        self._producer._sender.force_close()  # `close` raises before it gets there, if records are pending
 
     def finish(self) -> None:
         self._producer.flush(timeout=CLOSE_TIMEOUT_S)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import atexit
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, cast
 
@@ -125,9 +125,18 @@ def test_three_faults(cluster: ClusterTarget) -> None:
     assert totals["times"]["writable after SIGKILL"]["count"] + totals["times"]["writable after SIGSTOP"]["count"] == 3
 
 
+class _LoadUntilViolation(ClusterLoad):
+    """Gives up at the first violation, instead of waiting for producers that cannot go on."""
+
+    def _wait_for(self, condition: Callable[[], bool], what: str) -> None:
+        super()._wait_for(lambda: condition() or bool(self.violations), what)
+        if self.violations:
+            raise TimeoutError(what)
+
+
 def test_what_all_replicas_have_forgotten_is_found(cluster: ClusterTarget) -> None:
     """All nodes die with the node that is killed, and all come back without the newer half of one partition."""
-    load = ClusterLoad(cluster, rate=1000)
+    load = _LoadUntilViolation(cluster, rate=1000)
     load.timeout_s = 20
     forgetful: Any = cluster.nodes
 
@@ -149,4 +158,6 @@ def test_what_all_replicas_have_forgotten_is_found(cluster: ClusterTarget) -> No
         for node in forgetful.values():
             del node.kill, node.start
         atexit.unregister(kill_all)
-    assert load.violations
+        violations = list(load.violations)
+        load.abandon()  # or its clients would use CPU time during all later tests
+    assert violations

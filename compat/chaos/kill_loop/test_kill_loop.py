@@ -76,4 +76,7 @@ def test_a_log_cut_in_half_is_found(fresh_target: Target) -> None:
         run(_Forgetful(fresh_target, fresh_target.data_dir), load, 1, seed=1)
     except TimeoutError:
         pass  # producers may wait for ever for records that the broker has forgotten
-    assert load.violations
+    finally:
+        violations = list(load.violations)
+        load.abandon()  # or its clients would use CPU time during all later tests
+    assert violations
