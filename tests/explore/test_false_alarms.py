@@ -16,7 +16,7 @@ from klamm.testing import Cluster
 from tests.explore import examples
 from tests.explore.commands import BILLING, CONNECT, verdicts
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM and a shell")]
+pytestmark = pytest.mark.posix("its applications need SIGTERM and a shell")
 
 
 def test_the_corrected_application_survives_the_faults_that_found_its_bugs(project):

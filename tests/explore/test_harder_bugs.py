@@ -8,7 +8,7 @@ import pytest
 
 from tests.explore.commands import CONNECT, verdicts
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM and a shell")]
+pytestmark = pytest.mark.posix("its applications need SIGTERM and a shell")
 
 
 def test_the_harder_failures_find_bugs_that_one_refused_write_does_not(project):

@@ -10,7 +10,7 @@ import pytest
 from compat.harness.waiting import wait_until
 from tests.explore.commands import BILLING, CONNECT, EXPLORE, explore, verdicts
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM and a shell")]
+pytestmark = pytest.mark.posix("its applications need SIGTERM and a shell")
 
 
 def test_an_interrupted_search_reports_the_faults_that_it_has_tried(project):

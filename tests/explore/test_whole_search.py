@@ -8,7 +8,7 @@ import pytest
 
 from tests.explore.commands import BILLING, decisive, explore, verdicts
 
-pytestmark = [pytest.mark.slow, pytest.mark.posix("its applications need SIGTERM and a shell")]
+pytestmark = pytest.mark.posix("its applications need SIGTERM and a shell")
 
 
 @pytest.mark.timeout(300)

@@ -23,7 +23,7 @@ from klamm.server.network.routes import find_route
 from klamm.system.addresses import split_address
 from klamm.testing.wire import WireClient
 from tests.garbage import ROOT, Probed, probed
-from tests.kit.test_kafka_responses import SHORT_CASES
+from tests.kit.short_cases import SHORT_CASES
 from tests.server.network.sample_messages import sample
 
 pytestmark = pytest.mark.posix("the cycles inside its event loop have not been examined")
