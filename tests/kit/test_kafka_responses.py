@@ -13,17 +13,13 @@ from compat.kit.differential import cases, fingerprint, recording
 from compat.kit.differential.card import Card
 from tests.kit.short_cases import SHORT_CASES
 
-SAMPLE = SHORT_CASES[::12]
-REST = [name for name in SHORT_CASES if name not in SAMPLE]
-
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("names", [SAMPLE, REST], ids=["sample", "rest"])
-def test_responses_are_those_of_kafka(names):
-    """A test is many cases, so that they share a broker and run in the same order with any number of workers."""
+def test_responses_are_those_of_kafka():
+    """One test has all cases, so that they share a broker and run in the same order with any number of workers."""
     failures = []
     with recording.brokers("klamm") as klamm:
-        for name in names:
+        for name in SHORT_CASES:
             ran = recording.replay(klamm, name)
             assert ran.left and not ran.cut and not ran.broken, name
             card = Card()
