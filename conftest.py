@@ -1,8 +1,8 @@
 """Shared pytest configuration for tests/ and compat/: test tiers, and a process environment like that of users.
 
-Tests marked `soak` run only with `--soak`. `--ci` leaves out those marked `not_in_ci`, and `--landing` those marked
-`only_in_all`. Each of these marks needs a reason. File permissions apply even to root, unless `--as-root` is given. A
-run in which every test was skipped fails.
+Tests marked `soak` run only with `--soak`. `--ci` leaves out those marked `not_in_ci`, and `--landing` also those
+marked `only_in_all`. Each of these marks needs a reason. File permissions apply even to root, unless `--as-root` is
+given. A run in which every test was skipped fails.
 """
 
 import ctypes
@@ -24,7 +24,7 @@ def pytest_addoption(parser):
     add = parser.addoption
     add("--soak", action="store_true", help="also run the long tests; add `-m soak` for these alone")
     add("--ci", action="store_true", help="leave out the tests marked not_in_ci, and fail a test that is skipped")
-    add("--landing", action="store_true", help="leave out the tests marked only_in_all, as .ci/run does")
+    add("--landing", action="store_true", help="leave out the tests marked only_in_all or not_in_ci, like .ci/run")
     add("--as-root", action="store_true", help="let root ignore file modes, for tests that install packages")
     add("--many-descriptors", action="store_true", help="keep 1,024 descriptors open, so that select() fails")
     add("--times", type=Path, metavar="FILE", help="write each test's cost to this file; see tests/times.py")
@@ -96,7 +96,7 @@ def pytest_runtest_setup(item: pytest.Item):
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]):
     is_excluded = {
         "soak": not config.getoption("--soak"),
-        "not_in_ci": config.getoption("--ci"),
+        "not_in_ci": config.getoption("--ci") or config.getoption("--landing"),
         "only_in_all": config.getoption("--landing"),
     }
     selected = []

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests import times
-from tests.parallel import run_files
+from tests.parallel import PASSED, run_files
 from tests.tiers import files_in, is_quick
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -34,12 +34,16 @@ def main():
     options = [option for option in options if option not in ("-q", "--quiet")]  # a second -q would omit the summary
     if arguments.record and (others := set(options) - OPTIONS_FOR_RECORDING):
         parser.error(f"--record measures whole files, so it cannot be combined with {' '.join(sorted(others))}")
+    if any(option.startswith("--times") for option in options):
+        parser.error("each process needs --times for itself; use --record to keep the times")
+    if arguments.record:
+        options.append("--ci")  # a skipped test fails then, so its file is not recorded as too cheap
     os.chdir(ROOT)
     files = sorted(set(files_in(*arguments.paths or ["tests"])) - set(files_in(*arguments.without)))
     if arguments.tier != "all":
         costs = times.by_file(times.read(times.RECORDED))
         files = [file for file in files if is_quick(file, costs) == (arguments.tier == "quick")]
-    has_passed = run_files(files, options, records_times=arguments.record)
+    has_passed = run_files(files, options, records_times=arguments.record) == PASSED
     if arguments.tier == "quick":
         print("These were the quick tests. `make test-all` runs the rest too.")
     return 0 if has_passed else 1

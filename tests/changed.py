@@ -14,7 +14,7 @@ from typing import NamedTuple
 import pytest
 
 from tests import times
-from tests.parallel import run_files
+from tests.parallel import FAILED, run_files
 from tests.tiers import files_in, is_quick
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -76,7 +76,7 @@ def tests_of(changed):
                 return files
     if top in ("clients", "docs") or path.suffix == ".md":
         return []
-    # What is left belongs to no package, like the Makefile and tests/clock.py. All their users would be a whole run.
+    # The other files belong to no package, like the Makefile and tests/clock.py. They get the tests at the top.
     return files_in(*Path("tests").glob("*.py"))
 
 
@@ -110,7 +110,7 @@ def passes(plan):
         if files:
             print(f"\n=== {folder}/", flush=True)
             options = ["--landing", "-x", *(["--many-descriptors"] if folder == "tests" else [])]
-            if not run_files(files, options):
+            if run_files(files, options) == FAILED:  # a folder may only have tests for longer runs
                 return False
     return all(_passes(check, "--main") for check in plan.package_checks)
 

@@ -26,6 +26,7 @@ PRINTED_TESTS = 10
 NO_TESTS = 5
 """The status of pytest if its options select none of these files' tests."""
 OUTCOMES = ("passed", "failed", "error", "skipped", "xfailed", "xpassed", "warning")
+PASSED, FAILED, NOTHING = "OK", "FAILED", "NO TEST HAS RUN"
 SILENT_OPTIONS = {"--many-descriptors", "--ci", "--landing", "-x", "--exitfirst"}
 """Any other option of pytest may ask for output, as `-rs` and `--durations` do."""
 
@@ -154,8 +155,14 @@ def _print_most_expensive(costs):
         print(f"{cost.wall_s:6.1f} s, {cost.cpu_s:5.1f} s of CPU  {row.test}")
 
 
+def _verdict(results):
+    if any(result.failures for result in results):
+        return FAILED
+    return PASSED if any(result.status == 0 for result in results) else NOTHING
+
+
 def run_files(files, options, *, records_times=False):
-    """Run the files with these options of pytest. Return whether some tests ran and none failed."""
+    """Run the files with these options of pytest. Return PASSED, FAILED or NOTHING."""
     runs = (times.LANDING,) if "--landing" in options else (times.LANDING, times.ALL)
     recorded = times.by_file(times.read(times.RECORDED), runs)
     shares = shares_of(files, recorded, WORKERS)
@@ -171,8 +178,8 @@ def run_files(files, options, *, records_times=False):
         print(line)
     if len(results) < len(shares):
         print("The run was stopped at its first failure.")
-    has_passed = any(result.status == 0 for result in results) and not failures
+    verdict = _verdict(results)
     totals = sum((result.outcomes for result in results), Counter())
     counts = ", ".join(f"{totals[name]} {name}" for name in OUTCOMES if totals[name] or name == "passed")
-    print(f"{'OK' if has_passed else 'FAILED'}: {counts} in {time.monotonic() - began:.0f} s", flush=True)
-    return has_passed
+    print(f"{verdict}: {counts} in {time.monotonic() - began:.0f} s", flush=True)
+    return verdict

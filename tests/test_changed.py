@@ -58,7 +58,7 @@ def test_the_plan_has_the_quick_and_static_tests_and_the_checks_of_other_languag
 def test_the_first_failure_ends_the_run(monkeypatch):
     started = []
     monkeypatch.setattr(changed, "_passes", lambda *command: started.append(command[0]) or True)
-    monkeypatch.setattr(changed, "run_files", lambda files, options: started.append(files[0]) or False)
+    monkeypatch.setattr(changed, "run_files", lambda files, options: started.append(files[0]) or changed.FAILED)
     plan = changed.Plan(["a.go"], ["compat/test_a.py", "tests/test_a.py"], ["clients/go/check"])
     assert not changed.passes(plan)
     assert started == ["make", ".ci/lint", "tests/test_a.py"]

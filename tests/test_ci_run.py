@@ -70,6 +70,15 @@ def test_all_leaves_out_nothing_that_landing_does(ci_run):
         assert option in landing.commands
         assert option not in whole.commands
     assert ".ci/lint --clippy a.rs" in whole.commands
+    for check in ("earlier_releases.packages", "earlier_releases.comparison", "earlier_releases"):
+        assert check in landing.commands.replace("compat.features.", "").split()
+
+
+def test_a_run_fails_if_the_steps_in_its_background_are_killed(ci_run, tmp_path):
+    """The parent of .ci/lint is its step, whose parent runs the list of steps."""
+    (tmp_path / ".ci/lint").write_text("#!/bin/sh\nkill -KILL $(cut -d ' ' -f 4 /proc/$PPID/stat)\n")
+    run = ci_run()
+    assert (run.status, run.passed) == (1, CHEAP - {"lint"})
 
 
 @pytest.mark.parametrize(

@@ -92,10 +92,10 @@ def test_the_quick_tier_does_not_import_a_slow_file(project, command):
     assert passed(project, *command.split()) == ["quick"]
 
 
-@pytest.mark.parametrize(("mark", "option"), [("not_in_ci", "--ci"), ("only_in_all", "--landing")])
-def test_an_option_leaves_out_only_its_own_mark(project, mark, option):
-    write(project, it="\n".join(f"@pytest.mark.{each}('why')\ndef test_{each}(): pass" for each in MARKS))
-    assert passed(project, "pytest", option) == [each for each in MARKS if each != mark]
+@pytest.mark.parametrize(("options", "marks"), [([], MARKS), (["--ci"], ["only_in_all"]), (["--landing"], [])])
+def test_the_options_of_ci_leave_out_marked_tests(project, options, marks):
+    write(project, it="\n".join(f"@pytest.mark.{each}('why')\ndef test_{each}(): pass" for each in MARKS), other=TIERS)
+    assert passed(project, "pytest", *options) == [*marks, "quick"]
 
 
 def test_a_matrix_lands_with_each_value_once():
@@ -175,8 +175,9 @@ def test_a_run_prints_and_records_the_cost_of_each_case(project):
 
 def test_recording_keeps_the_rows_that_it_has_not_measured(project):
     write(project, it="def test_it(): pass", other="def test_other(): pass", failing="def test_wrong(): assert 0")
+    write(project, skipped="pytest.importorskip('no_such_package')")
     kept = {("tests/test_it.py::test_long", "all"), ("tests/test_other.py", "landing")}
-    kept.add(("tests/test_failing.py", "landing"))
+    kept |= {("tests/test_failing.py", "landing"), ("tests/test_skipped.py", "landing")}
     outdated = {("tests/test_it.py::test_renamed", "landing"), ("tests/test_deleted.py", "landing")}
     record(project, *(f"99 99 1 {each} {test}" for test, each in kept | outdated))
     run(project, "tests", "--record", "--landing", "--without", "tests/test_other.py")
@@ -188,6 +189,7 @@ def test_recording_keeps_the_rows_that_it_has_not_measured(project):
     ("options", "rows", "cause"),
     [
         ("--record -k it", [], "cannot be combined with -k"),
+        ("--times=file", [], "use --record"),
         ("--in tests/misspelt", [], "tests/misspelt is no file or folder"),
         ("", ["<<<<<<<"], "times.tsv:2 is not a row"),
     ],
@@ -200,6 +202,7 @@ def test_bad_input_is_named(project, options, rows, cause):
 
 
 def test_a_run_without_tests_fails(project):
+    write(project, it="@pytest.mark.soak('why')\ndef test_it(): pass")
     assert run(project, "tests").returncode == 1
 
 

@@ -5,6 +5,7 @@ end during it. So a server that a whole file shares counts for the file's last t
 """
 
 import os
+import time
 from collections import defaultdict
 from pathlib import Path
 from typing import NamedTuple
@@ -16,9 +17,9 @@ OWN_ROW_MIN_S = 0.5
 """A cheaper test is added to its file's row, which also has the time of importing the file."""
 HEADER = "wall_s\tcpu_s\tcases\trun\ttest"
 LANDING, ALL = "landing", "all"
-"""The values of the column `run`: `.ci/run` has these cases, or only a longer run has them."""
+"""The values of the column `run`: LANDING for the cases that `.ci/run` runs, and ALL for the others."""
 _NOT_FOR_LANDING = ("only_in_all", "not_in_ci", "soak")
-_times = os.times  # a test may replace the clocks
+_times, _monotonic = os.times, time.monotonic  # a test may replace the clocks
 
 
 class Row(NamedTuple):
@@ -42,7 +43,7 @@ class Cost(NamedTuple):
 
 def _clocks():
     now = _times()
-    return now.elapsed, now.user + now.system + now.children_user + now.children_system
+    return _monotonic(), now.user + now.system + now.children_user + now.children_system
 
 
 class Recorder:

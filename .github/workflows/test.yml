@@ -34,7 +34,8 @@ jobs:
       - run: |
           apt-get -q update
           apt-get -q -y install --no-install-recommends openjdk-17-jdk-headless maven cargo-web rustfmt-web rust-web-clippy
-      - run: git config --system safe.directory "$GITHUB_WORKSPACE"
+      # Both belong to the runner's user, and in the tests even root obeys file modes.
+      - run: chown -R 0:0 "$HOME" "$GITHUB_WORKSPACE"
       - run: .ci/run ${{ github.event_name == 'workflow_dispatch' && 'all' || '' }}
 
   test:
@@ -51,7 +52,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: python -m pip install --only-binary ":all:" -c tools/release/pinned/development.txt --editable ".[test]"
-      - run: python -m tests --landing
+      - run: python -m tests ${{ github.event_name != 'workflow_dispatch' && '--landing' || '' }}
 
   java:
     runs-on: ubuntu-latest

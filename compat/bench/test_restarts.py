@@ -11,7 +11,7 @@ from compat.bench import page, restarts, separate_runs
 from klamm import __version__
 
 
-@pytest.mark.only_in_all("test_recorded_history restarts klamm after these histories, without measuring")
+@pytest.mark.only_in_all("it tests a benchmark; test_recorded_history restarts klamm after the same histories")
 def test_a_tiny_run_replaces_the_results(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(separate_runs, "RESTARTS", tmp_path / "restarts.json")
     restarts.main(["--scale", "0.001", "--sides", "klamm", "--idle", "0", "--rounds", "1", "--publish"])

@@ -229,7 +229,7 @@ def test_the_first_record_comes_back_from_a_side_without_native_code_and_files(p
     assert pure.native_modules() == [] and not pure.data_dir.exists()
 
 
-@pytest.mark.only_in_all("test_a_client_sends_what_its_row_says runs other clients of the benchmarks")
+@pytest.mark.only_in_all("only a benchmark uses these clients")
 @pytest.mark.needs("go", "java")
 @pytest.mark.parametrize("subject", [LibrdkafkaTransactions(), ExactlyOnce()], ids=lambda subject: subject.name)
 def test_a_transactional_client_commits_what_it_counts(pure: brokers.Klamm, subject: ClientSends) -> None:

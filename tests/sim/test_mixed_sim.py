@@ -18,7 +18,7 @@ from tests.sim.mixed.world import OPERATIONS
 pytestmark = pytest.mark.posix("a path in memory would get a drive")
 
 VARIED_SEEDS = (0, 1, 3, 7, 8, 17, 19, 22, 23, 27, 31, 38, 42, 48, 52, 53, 59, 63, 64, 71)
-"""These have every layout, setting, kind of fault and successful operation that occurs in the first 80 seeds.
+"""These were chosen from the first 80 seeds to cover their layouts, settings, faults and successful operations.
 
 Seed 22 finds a follower that deletes share state before it has synced the snapshots.
 
@@ -26,7 +26,7 @@ A new operation or choice changes what each seed does. `python -m tests.sim.node
 prints the operations that have never succeeded.
 """
 OTHER_SEEDS = [seed for seed in range(80) if seed not in VARIED_SEEDS]
-MORE_SEEDS = pytest.mark.only_in_all("the varied seeds have each layout, setting, fault and operation of these")
+MORE_SEEDS = pytest.mark.only_in_all("these are further seeds of the same simulation")
 
 
 @pytest.fixture(autouse=True)

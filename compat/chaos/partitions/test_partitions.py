@@ -136,15 +136,6 @@ def cluster(request: pytest.FixtureRequest, network: Network) -> Iterator[Cluste
 
 
 @needs_network
-def test_the_active_controller_is_cut_off(network: Network, cluster: ClusterTarget) -> None:
-    totals = run(cluster, network, 1, seed=2, rate=1000, cuts=["leader alone"])
-    assert totals["violations"] == []
-    assert totals["acknowledged"] == totals["sent"] > 1500
-    assert totals["metadata_answers"] > 5
-
-
-@needs_network
-@pytest.mark.only_in_all("test_the_active_controller_is_cut_off runs one round with the same checks")
 def test_three_cuts(network: Network, cluster: ClusterTarget) -> None:
     totals = run(cluster, network, 3, seed=2, rate=1000, cuts=["leader alone", "without controllers", "deaf"])
     assert totals["violations"] == []

@@ -21,7 +21,7 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[ClusterTarget]:
 
 
 COMBINED = pytest.mark.only_in_all(
-    "the command restarts separate controllers, and test_no_application_hears_of_it combined nodes"
+    "the other case tests the command, and test_no_application_hears_of_it tests combined nodes"
 )
 
 

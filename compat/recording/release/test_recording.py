@@ -10,7 +10,7 @@ from compat.recording.release import corpus, record
 from klamm.kproto.release import KAFKA_VERSION
 
 
-@pytest.mark.only_in_all("tests/ checks klamm against the same corpus, and only a new Kafka release needs the recorder")
+@pytest.mark.only_in_all("only a new release of Kafka needs the recorder; tests/ checks klamm against its output")
 @pytest.mark.needs("java", "javac", "mvn")
 def test_the_present_release_is_recorded_as_before(tmp_path: Path) -> None:
     folder = record.run(KAFKA_VERSION, tmp_path / "corpus")

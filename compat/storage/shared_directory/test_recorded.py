@@ -27,7 +27,7 @@ ONLY_READ = ("klamm-c932d5b", "klamm-74bb4128", "klamm-d0963003", "klamm-9b5eb93
 """`.ci/run` reads these, and writes to the others: Kafka's, the oldest, the newest, and the first with partitions that
 have no segment.
 """
-READ_ALONE = pytest.mark.only_in_all("test_recorded_directory_is_read reads it, and other releases' are written to")
+READ_ALONE = pytest.mark.only_in_all("test_recorded_directory_is_read reads it, and the other cases test writing")
 
 
 @pytest.mark.parametrize("name", ONLY_READ)
