@@ -29,7 +29,8 @@ def python_of(framework: str, folder: Path = HERE) -> Path:
             shutil.rmtree(place, ignore_errors=True)
             _run([sys.executable, "-m", "venv", str(place)])
             install = [str(place / "bin" / "python"), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
-            _run([*install, "-r", str(requirements), "-c", str(constraints)])
+            # Python compiles the modules that a test imports, which are few of those that pip would compile.
+            _run([*install, "--no-compile", "-r", str(requirements), "-c", str(constraints)])
             (place / _STAMP).touch()
     return place / "bin" / "python"
 

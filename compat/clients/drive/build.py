@@ -34,8 +34,9 @@ def go_program(source: Path, *, uses: Sequence[Path] = (), has_cgo: bool = False
             place.parent.mkdir(exist_ok=True)
             with tempfile.TemporaryDirectory(dir=place.parent) as beside:
                 built = Path(beside) / source.name
-                # Use exactly the modules in go.sum.
-                command = [program("go"), "build", "-mod=readonly", "-trimpath", "-o", str(built), "."]
+                # Use exactly the modules in go.sum. Flags such as -trimpath would make Go compile the standard library
+                # and the client again, although `go vet` and `go test` have put them into its cache.
+                command = [program("go"), "build", "-mod=readonly", "-o", str(built), "."]
                 _run(command, source, {**os.environ, "CGO_ENABLED": str(int(has_cgo))})
                 built.rename(place)
     return place

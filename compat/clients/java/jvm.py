@@ -19,6 +19,7 @@ _OPTIONS = (
     "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto", "-Dfile.encoding=UTF-8",
     "--add-opens=java.base/java.lang=ALL-UNNAMED",
 )  # fmt: skip
+_JAVAC_OPTIONS = ("-J-XX:+UseSerialGC", "-J-XX:TieredStopAtLevel=1")
 _STOP_TIMEOUT_S = 20
 
 
@@ -40,7 +41,7 @@ def compiled(program: str, jar_set: str, sources: Path = SOURCES) -> Path:
     with kafka_jars.cache_lock("classes"):
         if not (place / f"{program}.class").exists():
             done = subprocess.run(
-                [kafka_jars.program("javac"), "-d", str(place), "-cp", classpath, str(source)],
+                [kafka_jars.program("javac"), *_JAVAC_OPTIONS, "-d", str(place), "-cp", classpath, str(source)],
                 stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300, check=False,
             )  # fmt: skip
             if done.returncode != 0:
