@@ -23,6 +23,9 @@ NOBODY = 65534
 USER = {"user": NOBODY, "group": NOBODY, "extra_groups": []} if os.getuid() == 0 else {}
 SOURCES = ("klamm", "compat", "clients", "tools", "hatch_build.py", "pyproject.toml", "README.md", "LICENSE")
 NETWORK = re.compile(r"(?i)proxy|cert|_ca_|index|registry")
+QUICK_JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
+# In a fresh home, Go compiles its standard library. That is much faster without optimization and debug information.
+QUICK_GO = "'-gcflags=all=-N -l -dwarf=false'"
 pytestmark = [pytest.mark.needs("mvn", "node", "go", "git"), pytest.mark.timeout(900)]
 
 
@@ -42,7 +45,7 @@ def shell(home, folder, script):
     path = [each for each in os.get_exec_path() if not USER or not Path(each).is_relative_to(Path.home())]
     # The JVM takes the home from the user database.
     env = {"HOME": str(home), "PATH": ":".join(each for each in path if ".venv" not in each), "LANG": "C.UTF-8",
-           "MAVEN_OPTS": f"-Duser.home={home} -XX:TieredStopAtLevel=1", "GOTOOLCHAIN": "local"}  # fmt: skip
+           "MAVEN_OPTS": f"-Duser.home={home} {QUICK_JVM}", "GOTOOLCHAIN": "local", "GOFLAGS": QUICK_GO}  # fmt: skip
     done = subprocess.run(["bash", "-ec", f"mkdir -p {folder}; cd {folder}\n{script}"], cwd=home, env=kept | env,
                           stdin=subprocess.DEVNULL, capture_output=True, text=True, **USER)  # fmt: skip
     assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-4000:]
