@@ -54,7 +54,7 @@ def kafka_python(login: dict[str, str]) -> None:
     from kafka import KafkaConsumer, KafkaProducer
 
     settings: dict[str, Any] = {"bootstrap_servers": login["bootstrap"], "security_protocol": login["protocol"]}
-    settings["ssl_context"] = context_of(login)
+    settings |= {"ssl_context": context_of(login), "bootstrap_timeout_ms": TIMEOUT_S * 1000}
     if login["mechanism"] == "OAUTHBEARER":
         from kafka.net.sasl.oauth import AbstractTokenProvider
 

@@ -10,7 +10,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -23,6 +23,7 @@ from compat.clients.java.jvm import compiled
 from compat.features.security.secured import Secured, secured
 from compat.harness import kafka_jars
 from klamm.presets.users import start_issuer
+from tests.sampling import each_value_once
 
 HERE = Path(__file__).resolve().parent
 JARS = "kafka-4.4.0"
@@ -33,10 +34,11 @@ SERVERS = ("klamm", pytest.param("kafka", marks=pytest.mark.not_in_ci("starts re
 
 def java(login: Path, topic: str, token_url: str) -> list[str]:
     classpath = kafka_jars.classpath(JARS, compiled("Secured", JARS, HERE / "src"))
-    options = ("-XX:TieredStopAtLevel=1", f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={token_url}")
     return [
         kafka_jars.program("java"),
-        *options,
+        "-XX:TieredStopAtLevel=1",
+        "-XX:+UseSerialGC",
+        f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={token_url}",
         "-cp",
         classpath,
         "Secured",
@@ -58,6 +60,11 @@ CLIENTS: dict[str, Callable[[Path, str, str], list[str]]] = {
     "franz-go": lambda login, *_: [str(go_program(HERE)), str(login)],
     "kafkajs": lambda login, *_: [kafka_jars.program("node"), str(node_package(HERE) / "main.js"), str(login)],
 }
+CLIENT_GROUPS = {
+    "other": ("Java", "franz-go", "kafkajs", "klamm's tools"),
+    "python": ("confluent-kafka", "kafka-python", "aiokafka", "klamm's tools"),
+}
+"""The clients that share a broker. klamm's tools are in both groups, so that every run tests each of their logins."""
 
 
 @contextmanager
@@ -83,9 +90,9 @@ def outcome(broker: Secured, name: str, topic: str, password: str) -> str:
     return done.stdout.strip().rpartition("\n")[2] or done.stderr[-1000:]
 
 
-def outcomes(broker: Secured) -> dict[tuple[str, bool], str]:
+def outcomes(broker: Secured, names: Sequence[str]) -> dict[tuple[str, bool], str]:
     """What each client says with the right credentials, and without them."""
-    cases = [(name, is_right) for name in CLIENTS for is_right in (True, False)]
+    cases = [(name, is_right) for name in names for is_right in (True, False)]
     with ThreadPoolExecutor(6) as pool:  # refused clients wait most of the time
         found = pool.map(
             lambda case: outcome(broker, case[1][0], f"t{case[0]}", "admin-secret" if case[1][1] else "wrong"),
@@ -96,15 +103,16 @@ def outcomes(broker: Secured) -> dict[tuple[str, bool], str]:
 
 @pytest.mark.needs("java", "mvn", "node", "npm", "go")
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("kinds", KINDS)
+@pytest.mark.parametrize(("kinds", "group"), each_value_once(KINDS, list(CLIENT_GROUPS)))
 @pytest.mark.parametrize("server", SERVERS)
-def test_clients_get_in_with_the_right_credentials_alone(server: str, kinds: str, tmp_path: Path) -> None:
-    expected = {(name, is_right): "ok" if is_right else "refused" for name in CLIENTS for is_right in (True, False)}
+def test_clients_get_in_with_the_right_credentials_alone(server: str, kinds: str, group: str, tmp_path: Path) -> None:
+    names = CLIENT_GROUPS[group]
+    expected = {(name, is_right): "ok" if is_right else "refused" for name in names for is_right in (True, False)}
     with (
         issuer(tmp_path / "secure") as url,
         secured(server, kinds, tmp_path, url if "oauth" in kinds else "") as broker,
     ):
-        assert outcomes(broker) == expected
+        assert outcomes(broker, names) == expected
 
 
 @pytest.mark.parametrize("server", SERVERS)

@@ -23,7 +23,6 @@ from compat.harness.cluster import NodeTarget
 from compat.harness.klamm_cluster import KlammCluster
 from klamm.presets.certificates import STORE_PASSWORD, CertificateFiles, certificates
 
-ROUNDS = 9
 API_VERSIONS = bytes.fromhex("0000000a 0012 0000 00000001 ffff".replace(" ", ""))
 LOGIN = (
     'org.apache.kafka.common.security.plain.PlainLoginModule required username="admin" password="secret"'
@@ -111,8 +110,17 @@ def read_all(client: dict[str, Any]) -> list[int]:
 
 @pytest.mark.needs("java", "mvn")
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("is_mixed", [False, pytest.param(True, marks=pytest.mark.not_in_ci("starts real Kafka"))])
-def test_acknowledged_records_survive_kills(is_mixed: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("is_mixed", "kills_per_node"),
+    [
+        (False, 1),
+        pytest.param(False, 3, marks=pytest.mark.only_in_all("the first case kills each node once")),
+        pytest.param(True, 3, marks=pytest.mark.not_in_ci("starts real Kafka")),
+    ],
+)
+def test_acknowledged_records_survive_kills(
+    is_mixed: bool, kills_per_node: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     files = certificates(tmp_path / "certificates", "127.0.0.1", "admin")
     monkeypatch.setattr("compat.harness.cluster.answers_api_versions", answers(files))
     cluster = KlammCluster(2 if is_mixed else 3, settings(files), tmp_path / "klamm", controllers=1)
@@ -121,6 +129,8 @@ def test_acknowledged_records_survive_kills(is_mixed: bool, tmp_path: Path, monk
         (controller,) = cluster.controllers
         nodes[3] = kafka_cluster.new_broker(3, tmp_path / "kafka", controller.quorum_address, settings(files))
     draw = random.Random(17)
+    victims = [*nodes.values()] * kills_per_node
+    draw.shuffle(victims)
     try:
         cluster.start()
         if is_mixed:
@@ -138,8 +148,7 @@ def test_acknowledged_records_survive_kills(is_mixed: bool, tmp_path: Path, monk
         (created,) = admin.create_topics([NewTopic("t", 1, 3)]).values()
         created.result(30)
         load = Load(client)
-        for _ in range(ROUNDS):
-            killed = nodes[draw.choice(list(nodes))]
+        for killed in victims:
             time.sleep(draw.uniform(0.5, 1.5))
             killed.kill()
             time.sleep(draw.uniform(0, 1))
@@ -151,7 +160,7 @@ def test_acknowledged_records_survive_kills(is_mixed: bool, tmp_path: Path, monk
                 time.sleep(0.05)
         load.stop()
         assert read_all(client) == load.acknowledged
-        assert len(load.acknowledged) > ROUNDS * 20
+        assert len(load.acknowledged) > len(victims) * 20
     finally:
         for node in [*nodes.values(), *cluster.controllers]:
             node.kill()

@@ -60,6 +60,8 @@ def test_topics_with_a_ticket(name: str, realm: Any, tmp_path: Path) -> None:
     client = tmp_path / "client.properties"
     tool = [
         kafka_jars.program("java"),
+        "-XX:TieredStopAtLevel=1",
+        "-XX:+UseSerialGC",
         "-cp",
         kafka_jars.classpath("kafka-4.4.0"),
         "org.apache.kafka.tools.TopicCommand",
