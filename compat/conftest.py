@@ -52,6 +52,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "needs(*programs): programs on the path without which the test fails")
     config.addinivalue_line("markers", "confined: uses only names of `free_name`, so it runs on a guarded server")
+    # The wheel has no pyproject.toml to declare this mark.
+    config.addinivalue_line("markers", "only_in_all(reason): of klamm's own CI runs, only `.ci/run all` runs it")
     if ":" in config.getoption("--target", "") + config.getoption("--pair", ""):
         interrupt_on_signals()
 

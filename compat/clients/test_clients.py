@@ -10,6 +10,9 @@ from compat.clients import scenario
 from compat.clients.client_libraries import LIBRARIES, Library
 
 pytestmark = pytest.mark.confined
+# `klamm compat` runs this file from the wheel, which lacks tests/sampling.py.
+ALSO_IDEMPOTENT = pytest.mark.only_in_all("the plain cases use each codec, and the other tests idempotent producers")
+ALSO_STOPPED = pytest.mark.only_in_all("the other case kills the broker, and test_cluster_restart.py stops brokers")
 
 
 @pytest.fixture(
@@ -27,7 +30,7 @@ def client(library: Library) -> Iterator[scenario.Client]:
         yield running
 
 
-@pytest.mark.parametrize("idempotent", [False, True], ids=["plain", "idempotent"])
+@pytest.mark.parametrize("idempotent", [False, pytest.param(True, marks=ALSO_IDEMPOTENT)], ids=["plain", "idempotent"])
 @pytest.mark.parametrize("compression", scenario.COMPRESSIONS)
 def test_round_trip(target: scenario.Broker, client: scenario.Client, compression: str, idempotent: bool) -> None:
     scenario.round_trip(client, target, compression=compression, idempotent=idempotent)
@@ -42,6 +45,6 @@ def test_group_of_two(target: scenario.Broker, library: Library, client: scenari
     scenario.group_of_two(client, target, protocol=protocol)
 
 
-@pytest.mark.parametrize("kill", [False, True], ids=["stop", "kill"])
+@pytest.mark.parametrize("kill", [pytest.param(False, marks=ALSO_STOPPED), True], ids=["stop", "kill"])
 def test_restart_in_the_middle(fresh_target: scenario.Broker, client: scenario.Client, kill: bool) -> None:
     scenario.restart_in_the_middle(client, fresh_target, kill=kill)

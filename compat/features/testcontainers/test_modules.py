@@ -47,6 +47,10 @@ def soak(*values: str) -> list[object]:
     return [pytest.param(value, marks=pytest.mark.soak("takes long, so CI runs a sample")) for value in values]
 
 
+def like_python(*scenarios: str) -> list[object]:
+    return [pytest.param(each, marks=pytest.mark.only_in_all("test_python runs this scenario")) for each in scenarios]
+
+
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with a self-signed certificate for localhost, as PEM files and as a key store."""
@@ -95,7 +99,9 @@ def test_older_python(scenario: str, folder: Path) -> None:
 
 
 @pytest.mark.needs("node", "npm")
-@pytest.mark.parametrize("scenario", ["zookeeper", "kraft-sasl", "redpanda", *soak("kraft", "zookeeper-sasl")])
+@pytest.mark.parametrize(
+    "scenario", ["kraft-sasl", *like_python("zookeeper", "redpanda"), *soak("kraft", "zookeeper-sasl")]
+)
 @pytest.mark.parametrize("version", ["10", *soak("12")])
 def test_node(version: str, scenario: str, folder: Path) -> None:
     packages = node_package(HERE / "node" / version) / "node_modules"
