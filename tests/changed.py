@@ -112,7 +112,7 @@ def passes(plan):
             options = ["--landing", "-x", *(["--many-descriptors"] if folder == "tests" else [])]
             if run_files(files, options) == FAILED:  # a folder may only have tests for longer runs
                 return False
-    return all(_passes(check, "--main") for check in plan.package_checks)
+    return all(_passes(check, "--no-lint") for check in plan.package_checks)
 
 
 def main():

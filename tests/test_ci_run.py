@@ -66,7 +66,7 @@ def test_all_leaves_out_nothing_that_landing_does(ci_run):
     landing, whole = ci_run(), ci_run("all")
     assert (landing.status, landing.passed) == (0, CHEAP | EXPENSIVE)
     assert (whole.status, whole.passed) == (0, CHEAP | EXPENSIVE | {"clippy"})
-    for option in ("--landing", "--main", "--newest"):
+    for option in ("--landing", "--newest"):
         assert option in landing.commands
         assert option not in whole.commands
     assert ".ci/lint --clippy a.rs" in whole.commands
