@@ -1,7 +1,8 @@
 """Run each release's own Go, Node and Java tests on the current packages in clients/.
 
-    python -m compat.features.earlier_releases.packages          # for CI, after the packages' own checks
-    python -m compat.features.earlier_releases.packages --all    # also the files that the current tree has unchanged
+    python -m compat.features.earlier_releases.packages --newest    # for `.ci/run`, after the packages' own checks
+    python -m compat.features.earlier_releases.packages             # for `.ci/run all`
+    python -m compat.features.earlier_releases.packages --all       # also the files that the checkout has unchanged
 
 The exit status is 1 if a test fails without an entry in package_exceptions.toml or if an entry is stale, and 2 if the
 check cannot run.
@@ -163,11 +164,13 @@ def check(release: str, root: Path, exceptions: Sequence[AllowedFailure], *, run
 def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--all", action="store_true", help="also run the files that the current tree has unchanged")
+    parser.add_argument("--newest", action="store_true", help=f"only {RELEASES[0]}")
     args = parser.parse_args(arguments)
+    releases = RELEASES[:1] if args.newest else RELEASES
     try:
         exceptions = read_exceptions(_EXCEPTIONS.read_text("utf-8"), RELEASES)
         with tempfile.TemporaryDirectory(prefix="klamm-packages-") as folder:
-            passed = [check(each, Path(folder, each), exceptions, runs_all=args.all) for each in RELEASES]
+            passed = [check(each, Path(folder, each), exceptions, runs_all=args.all) for each in releases]
     except (OSError, ValueError) as error:
         print(f"error: {error}", file=sys.stderr)
         return 2

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 
+from compat.features.earlier_releases.internals import is_internal
 from compat.harness.kafka_jars import ROOT
 
 USER_FACING = (
@@ -26,7 +27,7 @@ _USER_FACING_FILES = (
 """The user-facing files in folders that otherwise test internals."""
 _EXTRACTED = ("README.md", "docs", "tests", "container", "pyproject.toml")
 _PUBLIC = re.compile(r"klamm\.(testing(\.wire)?|kproto\.(errors|catalog|messages\..*))")
-"""The modules that the manual names. An import from one of these is never adapted."""
+"""The modules that the manual names. The import of a public name from one of these is never adapted."""
 _HERE = Path(__file__).parent
 _RENAMED: dict[str, str] = tomllib.loads((_HERE / "renamed.toml").read_text("utf-8"))
 
@@ -35,7 +36,7 @@ class MissingCommit(Exception):
     """git cannot provide a release."""
 
 
-def _unpack(commit: str, names: Sequence[str], folder: Path) -> None:
+def unpack(commit: str, names: Sequence[str], folder: Path) -> None:
     """Write those of the top-level `names` that the commit has to the new `folder`. Raises MissingCommit."""
     try:
         listed = _git("ls-tree", "--name-only", f"{commit}^{{commit}}").decode().split()
@@ -52,12 +53,12 @@ def _unpack(commit: str, names: Sequence[str], folder: Path) -> None:
 
 def extract_code(commit: str, folder: Path) -> None:
     """Write the release's own klamm and compatibility kit to `folder`. Raises MissingCommit."""
-    _unpack(commit, ("klamm", "compat"), folder)
+    unpack(commit, ("klamm", "compat"), folder)
 
 
 def extract(commit: str, folder: Path) -> None:
     """Write the release's tests and pages to `folder`, with the current code beside them. Raises MissingCommit."""
-    _unpack(commit, _EXTRACTED, folder)
+    unpack(commit, _EXTRACTED, folder)
     # `klamm compat` runs the kit in compat/. Tests also import helpers from there and from tools/.
     for name in ("klamm", "compat", "tools"):
         (folder / name).symlink_to(ROOT / name)
@@ -79,8 +80,7 @@ def _adapt_helpers(commit: str, folder: Path) -> None:
     helpers = tomllib.loads((_HERE / "helpers.toml").read_text("utf-8"))
     for later in helpers["later_file"]:
         if commit in later["releases"]:
-            later_path = later.get("renamed_to", later["file"])
-            (folder / later["file"]).write_bytes(_git("show", f"{later['source']}:{later_path}"))
+            (folder / later["file"]).write_bytes(_git("show", f"{later['source']}:{later['file']}"))
     for change in helpers["change"]:
         if change["release"] == commit:
             source = (folder / change["file"]).read_text("utf-8")
@@ -89,8 +89,10 @@ def _adapt_helpers(commit: str, folder: Path) -> None:
             (folder / change["file"]).write_text(source.replace(change["old"], change["new"]), "utf-8")
 
 
-def test_files(root: Path) -> list[Path]:
-    patterns = [*(f"{name}/test_*.py" for name in USER_FACING), *_USER_FACING_FILES]
+def test_files(root: Path, *, is_current: bool = False) -> list[Path]:
+    """Return the user-facing test files. With `is_current`, add those of subfolders, to which a test may have moved."""
+    files = "**/test_*.py" if is_current else "test_*.py"
+    patterns = [*(f"{name}/{files}" for name in USER_FACING), *_USER_FACING_FILES]
     return sorted(path for pattern in patterns for path in (root / "tests").glob(pattern))
 
 
@@ -105,8 +107,6 @@ def with_current_imports(source: str) -> str:
     A name that no longer exists becomes an object that fails when it is used. The tests of the file that do not need
     it can then still run.
     """
-    source = source.replace('monkeypatch.setattr(testing, "', 'monkeypatch.setattr("klamm.testing.')
-    source = re.sub(r'(?<=")klamm\.[\w.]+(?=")', lambda path: _renamed(path[0]), source)  # targets of monkeypatch
     lines = source.split("\n")
     for node in ast.walk(ast.parse(source)):
         if (
@@ -115,10 +115,7 @@ def with_current_imports(source: str) -> str:
             or node.module.split(".")[0] not in ("klamm", "compat")
         ):
             continue
-        has_renamed = any(f"{node.module}.{each.name}" in _RENAMED for each in node.names)
-        if (_PUBLIC.fullmatch(node.module) and not has_renamed) or all(
-            _exists(node.module, each.name) for each in node.names
-        ):
+        if all(_stays(node.module, each.name) for each in node.names):
             continue
         statements = "; ".join(_import_of(node.module, each) for each in node.names)
         last = node.end_lineno or node.lineno
@@ -126,18 +123,17 @@ def with_current_imports(source: str) -> str:
     return "\n".join(lines)
 
 
-def _renamed(path: str) -> str:
-    """Return the current form of a dotted name, according to renamed.toml."""
-    old = max((each for each in _RENAMED if f"{path}.".startswith(f"{each}.")), key=len, default=None)
-    return path if old is None else _RENAMED[old] + path.removeprefix(old)
+def _stays(module: str, name: str) -> bool:
+    is_public = _PUBLIC.fullmatch(module) and not is_internal(f"{module}.{name}")
+    return bool(is_public) or _exists(module, name)
 
 
 def _import_of(module: str, alias: ast.alias) -> str:
     bound = alias.asname or alias.name
-    if (renamed := _renamed(f"{module}.{alias.name}")) != f"{module}.{alias.name}":
+    if renamed := _RENAMED.get(f"{module}.{alias.name}"):
         module, _, name = renamed.rpartition(".")
         alias = ast.alias(name, bound)
-    if (current := module if _exists(module, alias.name) else _moved_to(module, alias.name)) is None:
+    if (current := module if _stays(module, alias.name) else _moved_to(module, alias.name)) is None:
         return f"from {__package__}.plugin import Removed as _Removed; {bound} = _Removed('{module}.{alias.name}')"
     return f"from {current} import {ast.unparse(alias)}"
 

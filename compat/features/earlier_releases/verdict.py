@@ -9,10 +9,13 @@ from dataclasses import dataclass, field
 
 KINDS = ("internals", "wrong result")
 UNCHANGED = "functions unchanged in a later tree"
+UNCHANGED_IN_ALL = "functions unchanged in the checkout, where only `.ci/run all` runs them"
+INTERNALS = "functions that use internals"
 SLOW = "functions left to --all"
 SOAK_CASE = "cases left to --all"
+ONLY_IN_ALL_CASE = "cases marked only_in_all"
 NOT_RUN = "excepted cases"
-_SKIP_REASONS = (UNCHANGED, SLOW, SOAK_CASE, NOT_RUN)
+_SKIP_REASONS = (INTERNALS, UNCHANGED, UNCHANGED_IN_ALL, SLOW, SOAK_CASE, ONLY_IN_ALL_CASE, NOT_RUN)
 """The reasons for which this check skips a test."""
 
 
@@ -82,8 +85,12 @@ def judge(release: str, outcomes: Mapping[str, Sequence[str]], exceptions: Seque
         elif outcome == "passed" and is_excepted:
             verdict.problems.append(f"{release} {node_id} passes: remove its stale exception")
     for each in own:
-        if not any(map(each.covers, outcomes)) and each.test.partition("[")[0] not in outcomes:
+        function = each.test.partition("[")[0]
+        details_of = [outcomes[node_id][1] for node_id in outcomes if each.covers(node_id) or node_id == function]
+        if not details_of:
             verdict.problems.append(f"{release} has no test {each.test}: remove its stale exception")
+        elif set(details_of) == {INTERNALS}:
+            verdict.problems.append(f"{release} {each.test} uses internals, so it never runs: remove its exception")
     if not verdict.counts["passed"]:
         verdict.problems.append(f"{release}: no test ran and passed")
     return verdict
