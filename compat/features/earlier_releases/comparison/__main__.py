@@ -4,9 +4,9 @@
     python -m compat.features.earlier_releases.comparison --seeds 20 --verbose
     python -m compat.features.earlier_releases.comparison --release 9b5eb930 --new ecc54f78
 
-It compares the results of filters, `where`, `produce` and `decode`, the commands' JSON output, and the options with
-their abbreviations. A difference is an addition, a corrected result, or else a break. The exit status is 1 if there is
-a break or a stale entry in accepted.toml, and 2 if the comparison cannot run.
+It compares the results of filters, `where`, `produce` and `decode`, and the commands' JSON output. A difference is an
+addition, a corrected result, or else a break. The exit status is 1 if there is a break or a stale entry in
+accepted.toml, and 2 if the comparison cannot run.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ _ACCEPTED: Final = Path(__file__).with_name("accepted.toml")
 _TIMEOUT_S: Final = 1800
 _LEFT_OUT: Final = """\
 Not compared: the wording of messages, the options' defaults, and a hand-over beyond its dry run.
+Options and their abbreviations are checked by compat.features.earlier_releases.surface.
 Only the exit status and the fields' types are compared for explore, proxy, compat run, restart and hand-over."""
 
 
@@ -103,7 +104,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     for pattern in stale:
         print(f"no difference matches this line of {_ACCEPTED.name}, so remove it: {pattern}")
     if breaks := sum(each.kind == BREAK for each in differences):
-        print(f"Breaks: {breaks}. Restore each result, and an abbreviation with `keep_abbreviations` from klamm.cli.")
+        print(f"Breaks: {breaks}. Restore each result.")
         print(f"If the release's result was wrong, say why in {_ACCEPTED.relative_to(ROOT)}.")
     return 1 if breaks or stale else 0
 

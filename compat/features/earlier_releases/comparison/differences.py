@@ -21,7 +21,7 @@ Judge = Callable[[Any, Any], bool]
 
 
 class Difference(NamedTuple):
-    """`text` names the case, the place in its result and both values: `options start: --a: "--all" -> nothing`."""
+    """`text` names the case, the place in its result and both values: `json groups list: lag: 0 -> null`."""
 
     kind: str
     case: str

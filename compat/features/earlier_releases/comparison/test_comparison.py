@@ -7,8 +7,8 @@ import pytest
 
 from compat.features.earlier_releases.comparison.__main__ import main
 from compat.features.earlier_releases.comparison.differences import compare, read_accepted
-from compat.features.earlier_releases.comparison.probes.options import command_parsers
 from compat.features.earlier_releases.comparison.probes.outputs import shape, stable
+from compat.features.earlier_releases.surface.probes.commands import command_parsers
 
 
 def kinds(old, new, judge=None, accepted=()):
@@ -46,8 +46,8 @@ def test_a_new_field_in_a_record_and_a_new_type_of_a_field_are_breaks():
 def test_a_new_field_case_or_accepted_input_is_an_addition():
     assert kinds({"rows": [{"a": 1}]}, {"rows": [{"a": 1, "b": 2}]}) == ["addition"]
     assert kinds({"is_refused": True, "found": None}, {"is_refused": False, "found": [1]}) == ["addition"] * 2
-    differences, _ = compare({"options a": {}}, {"options b": {}}, {}, [])
-    assert [(each.case, each.kind) for each in differences] == [("options a", "break"), ("options b", "addition")]
+    differences, _ = compare({"json a": {}}, {"json b": {}}, {}, [])
+    assert [(each.case, each.kind) for each in differences] == [("json a", "break"), ("json b", "addition")]
 
 
 def test_an_accepted_pattern_covers_only_its_difference_and_can_be_stale():
@@ -90,7 +90,6 @@ def test_a_missing_commit_is_named(capsys):
 def test_it_finds_the_breaks_between_two_releases(capsys):
     assert main(["--release", "9b5eb930", "--new", "ecc54f78"]) == 1
     output = capsys.readouterr().out
-    assert 'break: options testcontainers: --s: "--socket" -> nothing' in output
     assert 'break: filter texts value.v="2020-01-01 10:00"' in output
     assert "break: json groups describe orphan --json: output[0][0].lag: 0 -> null" in output
     assert "break: where key='alice' on the stored key b'\"alice\"'" in output

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 import pickle
-import subprocess
 import sys
 from pathlib import Path
 
@@ -17,9 +15,7 @@ if __name__ == "__main__":
     if Path(klamm.__file__).resolve().parent != (tree / "klamm").resolve():
         sys.exit(f"klamm was imported from {klamm.__file__}, and not from {tree}")
     inputs = pickle.loads(inputs_file.read_bytes())
-    options = [sys.executable, "-P", str(Path(__file__).with_name("options.py"))]
-    results = json.loads(subprocess.check_output(options, env=os.environ | {"PYTHONPATH": str(tree)}))
-    results |= records.probe(inputs)
+    results = records.probe(inputs)
     results |= commands.probe(checks_status=Path(__file__).is_relative_to(tree))
     results |= long_commands.probe(tree)
     results_file.write_text(json.dumps(results), "utf-8")

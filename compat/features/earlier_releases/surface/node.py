@@ -1,0 +1,59 @@
+"""Lists what a TypeScript declaration file exports. This module has no I/O."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+
+from compat.features.earlier_releases.surface.syntax import in_parentheses, split, without_comments
+
+Entries = Iterator[tuple[str, set[str]]]
+
+
+def entries(source: str) -> Entries:
+    """Yield each export and member with the keys and the string values in its type.
+
+    The types that it names count too, so that giving a name to an inline type is no break.
+    """
+    named = defaultdict[str, set[str]](set)
+    overloads = defaultdict[str, list[str]](list)
+    for export in re.split(r"(?m)^export ", without_comments(source, keeps_strings=True))[1:]:
+        if (found := re.match(r"(?:declare |default )?(\w+) (\w+)(.*)", export, re.DOTALL)) is None:
+            continue
+        kind, name, rest = found.groups()
+        if kind in ("interface", "class"):
+            header, _, body = rest[: rest.rindex("}")].partition(" {")
+            bases = {re.split(r"\W", each)[0] for each in split(header.partition(" extends ")[2])}
+            yield f"node {name}", bases
+            for member in split(body, ";"):
+                if parts := re.fullmatch(r"(?:readonly |static )*(\w+|\[Symbol\.\w+\])(.*)", member):
+                    overloads[f"{name}.{parts[1]}"].append(parts[2])
+                    named[name].add(parts[1])
+        else:
+            overloads[name].append(rest if kind == "function" else f"={rest}")
+            named[name].update(_words(rest) if kind == "type" else ())
+    for name, declarations in overloads.items():
+        types = re.findall(r"\b[A-Z]\w+", " ".join(declarations))
+        yield f"node {name}", set().union(*map(_words, declarations), *(named[each] for each in types))
+        if calls := [split(in_parentheses(each)[0]) for each in declarations if each.startswith(("(", "<"))]:
+            yield f"node {name} takes", {f"argument-{at + 1}" for call in calls for at in range(len(call))}
+            yield f"node {name} requires", set.intersection(*map(_required, calls))
+
+
+def _words(declaration: str) -> Iterator[str]:
+    """Yield the string values and the keys of object types, and "(optional)" for a member that may be missing."""
+    if declaration.startswith("?"):
+        yield "(optional)"
+    yield from re.findall(r'"[\w-]+"', declaration)
+    yield from re.findall(r"[{;]\s*(?:readonly )?(\w+)\??:", declaration)
+
+
+def _required(parameters: list[str]) -> set[str]:
+    """Return the required arguments, and the required keys of those that are objects, such as "argument-1.group"."""
+    required = set()
+    for at, parameter in enumerate(parameters, 1):
+        if re.match(r"\w+:", parameter):
+            required.add(f"argument-{at}")
+        required |= {f"argument-{at}.{key}" for key in re.findall(r"[{;]\s*(\w+):", parameter)}
+    return required
