@@ -42,6 +42,10 @@ def used_without_import(statement: ast.stmt) -> Iterator[str]:
             case ast.Call(ast.Attribute(_, "setattr" | "patch") | ast.Name("patch"), [ast.Constant(str(target)), *_]):
                 if target.startswith("klamm."):
                     yield target
+            case ast.Attribute(ast.Name("testing"), name) | ast.Call(
+                _, [ast.Name("testing"), ast.Constant(str(name)), *_]
+            ):
+                yield from filter(is_internal, [f"klamm.testing.{name}"])  # after `from klamm import testing`
             case ast.Call(ast.Name("_Removed"), [ast.Constant(str(name))]) if is_internal(name):
                 yield name  # trees.py has put this in place of an import
             case ast.Constant(str(text)):

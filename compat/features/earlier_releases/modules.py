@@ -116,13 +116,43 @@ def summary(statement: ast.stmt) -> Summary:
     if any(word in dump for word in ("'soak'", "'not_in_ci'", "'sampled'")):
         dump_of_all_cases = _dump(MarkRemover(keeps_soak_cases=False).visit(statement))
     nodes = list(ast.walk(statement))
-    names = {node.id for node in nodes if isinstance(node, ast.Name)}
-    fixtures = {node.arg for node in nodes if isinstance(node, ast.arg)}
+    fixtures = {each for node in nodes if isinstance(node, _FUNCTIONS) for each in _fixtures(node)}
     strings = {node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str)}
     if "usefixtures" in dump or "getfixturevalue" in dump:
         fixtures |= strings
     used = set(internals.used_without_import(statement))
-    return Summary(dump, dump_of_all_cases, names, fixtures, strings, imports, used)
+    return Summary(dump, dump_of_all_cases, _outer_names(statement), fixtures, strings, imports, used)
+
+
+def _fixtures(function: ast.FunctionDef | ast.AsyncFunctionDef) -> list[str]:
+    """Return the parameters of a test or a fixture. pytest does not fill those of a helper."""
+    is_fixture = any("fixture" in ast.unparse(each) for each in function.decorator_list)
+    parameters = [*function.args.args, *function.args.kwonlyargs]
+    return [each.arg for each in parameters] if is_fixture or function.name.startswith("test_") else []
+
+
+def _outer_names(node: ast.AST) -> set[str]:
+    """Return the names that a node takes from its module. A local variable may have the name of a helper there."""
+    if isinstance(node, ast.Name):
+        return {node.id}
+    if not isinstance(node, (*_FUNCTIONS, ast.Lambda)):
+        return set().union(*map(_outer_names, ast.iter_child_nodes(node)))
+    body: list[ast.AST] = [node.body] if isinstance(node, ast.Lambda) else [*node.body]
+    local = {each.arg for each in ast.iter_child_nodes(node.args) if isinstance(each, ast.arg)}
+    local.update(*map(_assigned_names, body))
+    header = [node.args, *getattr(node, "decorator_list", ())]
+    return set().union(*map(_outer_names, body)).difference(local).union(*map(_outer_names, header))
+
+
+def _assigned_names(node: ast.AST) -> Iterator[str]:
+    """Yield the names that a part of a function's body binds in that function's own scope."""
+    if isinstance(node, (*_FUNCTIONS, ast.ClassDef)):
+        yield node.name
+    elif isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
+        yield node.id
+    elif not isinstance(node, ast.Lambda | ast.comprehension):
+        for child in ast.iter_child_nodes(node):
+            yield from _assigned_names(child)
 
 
 def dump_of_program(source: bytes) -> str:

@@ -184,9 +184,10 @@ def test_a_test_and_its_helper_may_move(tmp_path, test):
 
 
 def test_a_helper_may_leave_the_file_of_its_test(tmp_path):
-    helper, test = "import os\ndef helper(): return os.sep\n", "def test_a(): helper()"
+    helper, test = "import os\ndef helper(a, b): c = a; return os.sep, b, c\n", "def test_a(): helper()"
+    namesakes = "def a(): pass\ndef b(): pass\ndef c(): pass\n"  # these stay behind
     new = {"tests/f": f"from tests.own import helper\n{test}", "tests/own.py": helper}
-    assert reason_to_skip(tmp_path, {"tests/f": helper + test}, new) == UNCHANGED
+    assert reason_to_skip(tmp_path, {"tests/f": namesakes + helper + test}, new) == UNCHANGED
 
 
 @pytest.mark.parametrize("name", ["conftest", "tiers", "__main__", "sampling"])
@@ -234,6 +235,7 @@ def test_the_checkout_covers_an_old_test_only_if_ci_runs_all_its_cases(tmp_path,
         ("from klamm.testing import hook", ["klamm.testing.hook"]),
         ("import klamm.launch.plan", ["klamm.launch.plan"]),
         ("from tests.helper import start", ["klamm.launch.node.Node"]),
+        ("monkeypatch.setattr(testing, 'hook', testing.Cluster)", ["klamm.testing.hook"]),
         ("cluster._thread", ["._thread"]),
         ("monkeypatch.setattr('klamm.launch.LIMIT', 1)", ["klamm.launch.LIMIT"]),
         ("run('from klamm.launch import plan; from klamm.testing import Cluster')", ["klamm.launch.plan"]),
