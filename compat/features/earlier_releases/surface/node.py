@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from compat.features.earlier_releases.surface.syntax import in_parentheses, split, without_comments
 
 Entries = Iterator[tuple[str, set[str]]]
+_TYPE_NAME = r"\b[A-Z]\w+"
 
 
 def entries(source: str) -> Entries:
@@ -17,6 +18,7 @@ def entries(source: str) -> Entries:
     The types that it names count too, so that giving a name to an inline type is no break.
     """
     named = defaultdict[str, set[str]](set)
+    inherited: dict[str, list[str]] = {}
     overloads = defaultdict[str, list[str]](list)
     for export in re.split(r"(?m)^export ", without_comments(source, keeps_strings=True))[1:]:
         if (found := re.match(r"(?:declare |default )?(\w+) (\w+)(.*)", export, re.DOTALL)) is None:
@@ -26,6 +28,7 @@ def entries(source: str) -> Entries:
             header, _, body = rest[: rest.rindex("}")].partition(" {")
             bases = {re.split(r"\W", each)[0] for each in split(header.partition(" extends ")[2])}
             yield f"node {name}", bases
+            inherited[name] = re.findall(_TYPE_NAME, header.partition(" extends ")[2])
             for member in split(body, ";"):
                 if parts := re.fullmatch(r"(?:readonly |static )*(\w+|\[Symbol\.\w+\])(.*)", member):
                     overloads[f"{name}.{parts[1]}"].append(parts[2])
@@ -33,8 +36,10 @@ def entries(source: str) -> Entries:
         else:
             overloads[name].append(rest if kind == "function" else f"={rest}")
             named[name].update(_words(rest) if kind == "type" else ())
+    for name, types in inherited.items():
+        named[name].update(*(named[each] for each in types))
     for name, declarations in overloads.items():
-        types = re.findall(r"\b[A-Z]\w+", " ".join(declarations))
+        types = re.findall(_TYPE_NAME, " ".join(declarations))
         yield f"node {name}", set().union(*map(_words, declarations), *(named[each] for each in types))
         if calls := [split(in_parentheses(each)[0]) for each in declarations if each.startswith(("(", "<"))]:
             yield f"node {name} takes", {f"argument-{at + 1}" for call in calls for at in range(len(call))}

@@ -140,6 +140,14 @@ NODE = """export interface Row {
   run(topic: string, options?: { kind?: "a" | "b" }): Promise<{ count: number }>;
 }"""
 
+INHERITING = """Result>;
+}
+export interface Result extends Omit<Base, "other"> {
+}
+export interface Base {
+  count: number;
+}"""
+
 
 @pytest.mark.parametrize(
     ("reader", "source", "old", "new", "is_break"),
@@ -162,6 +170,7 @@ NODE = """export interface Row {
         (go, GO, "One", "First", True),
         (node, NODE, "topic: string", "name?: string", False),
         (node, NODE, "{ count: number }>;\n}", "Result>;\n}\nexport interface Result {\n count: number;\n}", False),
+        (node, NODE, "{ count: number }>;\n}", INHERITING, False),
         (node, NODE, "id?", "id", True),
         (node, NODE, "options?", "options", True),
         (node, NODE, "kind?", "kind", True),
