@@ -42,14 +42,11 @@ _Source = TypeVar("_Source")
 
 
 class RecordFilter(NamedTuple):
-    """A compiled filter. Pass it to `ShownRecord.evaluate`, or use a `Selection` for many records."""
+    """A compiled filter. Pass `test` to `ShownRecord.evaluate`, or use a `Selection` for many records."""
 
     test: RecordPredicate
     words: tuple[bytes, ...]
     """Lower-case ASCII words, of which every match shows at least one. It is empty if the filter has no such words."""
-
-    def __call__(self, record: ShownRecord) -> bool:
-        return self.test(record)
 
 
 def parse_filter(text: str, on_doubt: Callable[[str], object] = lambda _: None) -> RecordFilter | None:
