@@ -1,8 +1,8 @@
 """The rule that tells a test of what users see from a test of internals. This module has no I/O.
 
 A test uses internals if it, a fixture or a helper imports or patches a name of klamm that is not public, or reads a
-private attribute. Such a test of a release is never run, because internals may change. Two kinds of internal names do
-not count, since a test only reaches the public surface through them: see `_CLIENT_SIDE` and `STARTERS`.
+private attribute. Such a test of a release is never run, because internals may change. Three kinds of internal names
+do not count, since such a test still checks only the public surface: see `_CLIENT_SIDE`, `_TIMING` and `STARTERS`.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ _CLIENT_SIDE: Final = re.compile(
     r"|.*\.(STANDARD_AUTHORIZER|[A-Z]+_RESOURCE))"  # values that Kafka defines
 )
 """The names that stand in for a user's shell or Kafka client."""
+_TIMING: Final = ("klamm.control.call.ControlledCluster", "klamm.observations.commits")
+"""The names through which fixtures change how long klamm waits."""
 STARTERS: Final = ("tests/served_node.py",)
 """The helpers that only start a server in the test's process, to which the test then talks over the network."""
 _NOT_PRIVATE: Final = ("_replace", "_asdict", "_fields", "_make")
@@ -29,7 +31,8 @@ _IMPORT_IN_A_PROGRAM: Final = re.compile(r"\bfrom (klamm[\w.]*) import (\w+(?:, 
 
 def is_internal(name: str) -> bool:
     """Return whether a dotted name is an internal one of klamm."""
-    return name.split(".")[0] == "klamm" and not _PUBLIC.fullmatch(name) and not _CLIENT_SIDE.fullmatch(name)
+    is_allowed = _PUBLIC.fullmatch(name) or _CLIENT_SIDE.fullmatch(name) or name in _TIMING
+    return name.split(".")[0] == "klamm" and not is_allowed
 
 
 def used_without_import(statement: ast.stmt) -> Iterator[str]:

@@ -62,9 +62,9 @@ CLIENTS: dict[str, Callable[[Path, str, str], list[str]]] = {
 }
 CLIENT_GROUPS = {
     "other": ("Java", "franz-go", "kafkajs", "klamm's tools"),
-    "python": ("confluent-kafka", "kafka-python", "aiokafka", "klamm's tools"),
+    "python": ("Java", "confluent-kafka", "kafka-python", "aiokafka", "klamm's tools"),
 }
-"""The clients that share a broker. klamm's tools are in both groups, so that every run tests each of their logins."""
+"""The clients that share a broker. Java and klamm's tools are in both groups, so every run tests all their logins."""
 
 
 @contextmanager

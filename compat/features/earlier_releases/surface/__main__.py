@@ -26,7 +26,7 @@ from compat.harness.kafka_jars import ROOT
 _WAY_OUT: Final = f"""\
 Restore each old form, and put the new one beside it:
 - If a new option has made an abbreviation ambiguous, call `keep_abbreviations` from klamm.cli.
-- Give a new parameter a default, and put it last.
+- Give a new parameter a default, and put it last. In Java, add an overload, and in Go a function or an option's field.
 - If a module has been renamed, pass its old name to `logging.getLogger`.
 Only if no release has an entry, remove it from {RECORDED.relative_to(ROOT)} by hand."""
 
@@ -61,7 +61,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         if args.release:
             release = read_release(args.release)
             for probe, output in release.failures.items():
-                print(f"not checked: the {probe} of {args.release} cannot be read: {output.strip().splitlines()[-1:]}")
+                cause = output.strip().rpartition("\n")[2]
+                print(f"not checked: the {probe} of {args.release} cannot be read: {cause}")
             recorded = entries.merged(recorded, release.surface)
         current = read_tree(ROOT, recorded)
         if current.failures:

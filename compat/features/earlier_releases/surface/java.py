@@ -22,6 +22,7 @@ def entries(source: str) -> Entries:
     package = re.search(r"package ([\w.]+);", source)
     enclosing: list[_Type | None] = [_Type(package[1] if package else "", "package")]  # None stands for private code
     is_first = True
+    demands: dict[str, set[str]] = {}  # what each type demands of a program that extends it
     for text, end in re.findall(r"([^{};]*)([{};])", source):
         header, outer, opened = " ".join(text.split()), enclosing[-1], None
         if outer is not None and outer.kind == "enum" and is_first:
@@ -29,14 +30,19 @@ def entries(source: str) -> Entries:
         elif outer is not None and _is_public(header, outer):
             if found := re.search(r"\b(class|interface|enum|record) (\w+)", header):
                 opened = _Type(f"{outer.name}.{found[2]}", found[1])
+                demands[opened.name] = set(re.findall(r"\b(?:final|sealed)\b", header[: found.start()]))
                 yield from _type(opened, header)
             else:
-                yield from _member(outer, header)
+                members = list(_member(outer, header))
+                if "(" in header and "=" not in header and end == ";":  # a method without a body
+                    demands[outer.name].add(members[0][0].removeprefix(f"java {outer.name}."))
+                yield from members
         is_first = opened is not None
         if end == "{":
             enclosing.append(opened)
         elif end == "}":
             enclosing.pop()
+    yield from ((f"java {name} requires", items) for name, items in demands.items())
 
 
 def _is_public(header: str, outer: _Type) -> bool:
@@ -48,6 +54,7 @@ def _is_public(header: str, outer: _Type) -> bool:
 def _type(declared: _Type, header: str) -> Entries:
     if declared.kind == "record":
         components, header = in_parentheses(header)
+        yield from _member(declared, f"{declared.name.rpartition('.')[2]}({components})")  # its constructor
         for kind, _, name in (each.rpartition(" ") for each in split(components)):
             yield f"java {declared.name}.{name}()", {kind.replace(" ", "")}
     clauses = re.findall(r"\b(?:extends|implements) (.*?)(?= implements | permits |$)", header)
@@ -57,7 +64,7 @@ def _type(declared: _Type, header: str) -> Entries:
 def _member(outer: _Type, header: str) -> Entries:
     """Yield a field or method with its type. A method also requires that its caller handles what it throws."""
     declaration = header.partition("=")[0].strip()
-    kind, _, name = re.sub(_MODIFIERS, "", declaration.partition("(")[0]).rpartition(" ")
+    kind, _, name = re.sub(_MODIFIERS, "", declaration.partition("(")[0].strip()).rpartition(" ")
     items = {kind.replace(" ", ""), "static" if re.search(r"\bstatic ", declaration) else ""} - {""}
     if "(" not in declaration:
         yield f"java {outer.name}.{name}", items

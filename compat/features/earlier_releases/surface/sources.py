@@ -57,7 +57,7 @@ def loggers(root: Path) -> Surface:
     entries: dict[str, set[str]] = {}
     for path in root.glob("klamm/**/*.py"):
         module = ".".join(path.relative_to(root).with_suffix("").parts)
-        for name in re.findall(r'(?m)^log = logging.getLogger\((?:__name__|"(.*?)")\)', path.read_text("utf-8")):
+        for name in re.findall(r'logging\.getLogger\((?:__name__|"(klamm\b.*?)")\)', path.read_text("utf-8")):
             entries[f"logger {name or module}"] = set()
     return entries
 

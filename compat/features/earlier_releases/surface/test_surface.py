@@ -53,6 +53,8 @@ BREAKS = [
     Break("pytest option --klamm-strict is gone", "klamm/**/*.py", "--klamm-strict", "--klamm-stern"),
     Break("python -m compat.bench.page is gone", "compat/bench/page.py", '"__main__"', '"other"'),
     Break("logger klamm.server.leaving is gone", "klamm/server/**/*.py", '"klamm.server.leaving"', "__name__"),
+    Break("logger klamm.log.dirs.survey is gone", "klamm/log/dirs/scan.py", '"klamm.log.dirs.survey"', "__name__"),
+    Break("command acls create --resource-pattern-type accepts has lost", "klamm/cli/**/acls.py", "str.lower", "str"),
     Break("go Cluster.Compact is gone", "clients/go/controls.go", ") Compact(", ") Renamed("),
     Break("node Cluster.compact is gone", "clients/node/index.d.ts", "  compact(", "  renamed("),
     Break("java dev.klamm.Controls.compact(String) is gone", "clients/jvm/**/Controls.java", " compact(", " renamed("),
@@ -122,6 +124,7 @@ public class A { // public void comment() {
     public enum Kind { ONE, TWO }
     public record Row(String name, Map<String, Long> counts) {}
     public static int run(String topic, int count) { return new Object() { public int inner() {} }; }
+    public interface Observer { void see(int count); }
     void hidden() {}
 }"""
 GO = """package p
@@ -137,7 +140,11 @@ func (r *Row) Run(ctx Context, first, last int) (count int, err error) {
 """
 NODE = """export interface Row {
   id?: number; // other: string;
+  send(record: Sent): void;
   run(topic: string, options?: { kind?: "a" | "b" }): Promise<{ count: number }>;
+}
+export interface Sent {
+  key?: string;
 }"""
 
 INHERITING = """Result>;
@@ -162,6 +169,11 @@ export interface Base {
         (java, JAVA, "ONE, TWO", "ONE", True),
         (java, JAVA, "Long> counts", "Long> sums", True),
         (java, JAVA, "public class", "class", True),
+        (java, JAVA, "public class", "public final class", True),
+        (java, JAVA, "counts)", "counts, int more)", True),
+        (java, JAVA, "count);", "count); void hear();", True),
+        (java, JAVA, "count);", "count); default void hear() {}", False),
+        (java, JAVA, "run(", "run (", False),
         (go, GO, "first, last int", "from int, to int", False),
         (go, GO, "hidden", "other", False),
         (go, GO, "last int", "last, step int", True),
@@ -171,6 +183,9 @@ export interface Base {
         (node, NODE, "topic: string", "name?: string", False),
         (node, NODE, "{ count: number }>;\n}", "Result>;\n}\nexport interface Result {\n count: number;\n}", False),
         (node, NODE, "{ count: number }>;\n}", INHERITING, False),
+        (node, NODE, "Row {", "Row\n{", False),
+        (node, NODE, "key?: string;", "key?: string; value: string;", True),
+        (node, NODE, "key?: string;", "key?: string; value?: string;", False),
         (node, NODE, "id?", "id", True),
         (node, NODE, "options?", "options", True),
         (node, NODE, "kind?", "kind", True),

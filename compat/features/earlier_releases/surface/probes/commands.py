@@ -61,9 +61,10 @@ def _accepted_values(command: argparse.ArgumentParser, action: argparse.Action) 
     if action.nargs in ("*", "+", argparse.REMAINDER) or isinstance(action, argparse._AppendAction):
         yield "(several)"
     if action.nargs != 0:
-        for text in map(str, action.choices or _SAMPLES):
+        choices = [str(each) for each in action.choices or ()]
+        for text in [*choices, *map(str.swapcase, choices)] or _SAMPLES:
             with suppress(argparse.ArgumentError):
-                command._get_value(action, text)
+                command._check_value(action, command._get_value(action, text))
                 yield text or "(empty)"
 
 

@@ -15,7 +15,7 @@ def _fields(annotation: str, prefix: str = "") -> Iterator[str]:
     for name in re.findall(r"\b[A-Z]\w+", annotation):
         for field, kind in getattr(getattr(results, name, None), "__annotations__", {}).items():
             yield prefix + field
-            yield from _fields(str(kind), f"{prefix}{field}.")
+            yield from _fields(getattr(kind, "__forward_arg__", str(kind)), f"{prefix}{field}.")
 
 
 def surface() -> dict[str, list[str]]:
