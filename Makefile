@@ -105,7 +105,7 @@ types: $(TYPES) ## mypy, for Linux, macOS and Windows
 	$(BIN)/mypy --config-file compat/mypy.ini
 
 contracts: $(STAMP) ## check which package may import which
-	$(BIN)/lint-imports
+	$(BIN)/lint-imports --no-logo
 
 surface: $(STAMP) ## check that every recorded command, option and public name still exists
 	$(BIN)/python -m compat.features.earlier_releases.surface

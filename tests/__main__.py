@@ -1,6 +1,10 @@
-"""`python -m tests [OPTIONS] [OPTIONS OF PYTEST]` runs test files in parallel, balanced by their recorded times."""
+"""`python -m tests [OPTIONS] [OPTIONS OF PYTEST]` runs test files in parallel, balanced by their recorded times.
+
+With `--ci --landing`, it selects the tests that `.ci/run` runs. With `--soak`, it adds the soak tests.
+"""
 
 import argparse
+import itertools
 import os
 import sys
 from pathlib import Path
@@ -19,8 +23,18 @@ OPTIONS_FOR_RECORDING = {"--many-descriptors", "--ci", "--landing"}
 def path_in_checkout(text):
     path = Path(text).resolve()
     if not path.is_relative_to(ROOT) or not path.exists():
-        raise argparse.ArgumentTypeError(f"{text} is no file or folder of the checkout")
+        raise argparse.ArgumentTypeError(f"{text} is not a file or folder of the checkout; -k selects single tests")
     return path.relative_to(ROOT)
+
+
+def bare_paths(options):
+    """Return the options that name tests. Every pytest process would run those, in addition to its share."""
+    takes_a_path = ("--ignore", "--ignore-glob", "--deselect", "-k")
+    return [
+        option
+        for previous, option in itertools.pairwise(["", *options])
+        if previous not in takes_a_path and files_in(option.partition("::")[0])
+    ]
 
 
 def main():
@@ -36,6 +50,8 @@ def main():
         parser.error(f"--record measures whole files, so it cannot be combined with {' '.join(sorted(others))}")
     if any(option.startswith("--times") for option in options):
         parser.error("each process needs --times for itself; use --record to keep the times")
+    if named := bare_paths(options):
+        parser.error(f"to run {named[0]}, use --in with its file or folder, or use pytest")
     if arguments.record:
         options.append("--ci")  # a skipped test fails then, so its file is not recorded as too cheap
     os.chdir(ROOT)

@@ -6,6 +6,8 @@ files. The run stops at its first failure.
 
 import argparse
 import os
+import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path, PurePosixPath
@@ -32,6 +34,7 @@ PACKAGE_TESTS = {
     "presets": ["tests/launch", "tests/cli/test_secure_start.py", "tests/control/test_certificates.py"],
 }
 """The tests of the packages that have no folder of their own name in tests/."""
+_LEAVES_TESTS_OUT = r"mark\.(soak|not_in_ci|only_in_all)\b|\beach_value_once\("
 
 
 class Plan(NamedTuple):
@@ -66,6 +69,8 @@ def tests_of(changed):
     """Return the test files of a changed file: itself if it is one, or else those of its package or nearest folder."""
     path = PurePosixPath(changed)
     top = path.parts[0]
+    if top in ("clients", "docs") or path.suffix == ".md":
+        return []
     if top == "klamm" and len(path.parts) > 2:
         package = path.parts[1]
         return files_in(*PACKAGE_TESTS.get(package, [f"tests/{package}"]))
@@ -74,10 +79,20 @@ def tests_of(changed):
         for place in below_the_top:
             if files := [file for file in files_in(place) if Path(file).exists()]:
                 return files
-    if top in ("clients", "docs") or path.suffix == ".md":
-        return []
     # The other files belong to no package, like the Makefile and tests/clock.py. They get the tests at the top.
     return files_in(*Path("tests").glob("*.py"))
+
+
+def stray_tests(changed):
+    """Return the test files that no run would find, such as one that was saved through the link log/."""
+    named_like_tests = [file for file in changed if PurePosixPath(file).match("test_*.py") and Path(file).exists()]
+    return sorted(set(named_like_tests) - set(files_in(*TEST_FOLDERS)))
+
+
+def files_with_longer_tests(changed):
+    """Return the changed test files that use a mark with which `.ci/run` leaves a test out."""
+    files = [file for file in files_in(*changed) if Path(file).exists()]
+    return [file for file in files if re.search(_LEAVES_TESTS_OUT, Path(file).read_text("utf-8"))]
 
 
 def plan_for(changed):
@@ -125,11 +140,15 @@ def main():
     if not changed:
         raise pytest.UsageError(f"no file differs from {commit[:8]}. For the last commit: make changed BASE=HEAD~1")
     print(f"changed since {commit[:8]}:", *changed, sep="\n  ", flush=True)
+    if stray := stray_tests(changed):
+        raise pytest.UsageError(f"no run would find {stray[0]}; CONTRIBUTING.md says where a test belongs")
     plan = plan_for(changed)
     if not passes(plan):
         return 1
     left_out = len(set(files_in(*TEST_FOLDERS)) - set(plan.test_files))
     print(f"\nOK: these checks have passed. They left out {left_out} test files, so run `.ci/run` before you merge.")
+    if marked := files_with_longer_tests(changed):
+        print(f"These changed files also have tests for longer runs. To run those: pytest --soak {shlex.join(marked)}")
     return 0
 
 

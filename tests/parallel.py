@@ -25,7 +25,7 @@ WORKERS = min((os.cpu_count() or 1) + 2, 8)
 PRINTED_TESTS = 10
 NO_TESTS = 5
 """The status of pytest if its options select none of these files' tests."""
-OUTCOMES = ("passed", "failed", "error", "skipped", "xfailed", "xpassed", "warning")
+OUTCOMES = ("passed", "failed", "error", "skipped", "xfailed", "xpassed", "deselected", "warning")
 PASSED, FAILED, NOTHING = "OK", "FAILED", "NO TEST HAS RUN"
 SILENT_OPTIONS = {"--many-descriptors", "--ci", "--landing", "-x", "--exitfirst"}
 """Any other option of pytest may ask for output, as `-rs` and `--durations` do."""
@@ -34,6 +34,7 @@ SILENT_OPTIONS = {"--many-descriptors", "--ci", "--landing", "-x", "--exitfirst"
 class Result(NamedTuple):
     """What one pytest process has done."""
 
+    share: tuple
     status: int
     output: str
     costs: dict
@@ -55,12 +56,16 @@ class Result(NamedTuple):
         # Code under test can end the process with status 0, by os._exit or pytest.exit.
         has_ended_early = not self.summary or "! _pytest.outcomes.Exit" in self.output
         if self.status == 0 and has_ended_early:
-            return ["a pytest process exited without a summary, or before it had run all its tests"]
+            return [f"{self._process} exited without a summary, or before it had run all its tests"]
         if self.status in (0, NO_TESTS):
             return []
         lines = self.output.rpartition(" short test summary info ")[2].splitlines()
         named = [line for line in lines if re.match(r"(FAILED|ERROR) (tests|compat|tools)", line)]
-        return named or [f"a pytest process exited with status {self.status}"]
+        return named or [f"{self._process} exited with status {self.status}"]
+
+    @property
+    def _process(self):
+        return f"the pytest process of {' '.join(self.share)}"
 
 
 class Processes:
@@ -83,14 +88,14 @@ class Processes:
                 return None
             with process:
                 output = "".join(self._lines_with_progress(process, share))
-            result = Result(process.returncode, re.sub(r"\x1b\[[0-9;]*m", "", output), times.read(table))
+            result = Result(share, process.returncode, re.sub(r"\x1b\[[0-9;]*m", "", output), times.read(table))
         self.percentages[share] = 100
         if self._is_stopped:
             return None
         if result.failures or result.outcomes["warning"] or set(self._options) - SILENT_OPTIONS:
             print(f"\n{output}", flush=True)
         if result.failures and self._stops_early:
-            self._interrupt_all()
+            self.interrupt_all()
         return result
 
     def start_no_more(self):
@@ -103,7 +108,12 @@ class Processes:
             if self._is_stopped:
                 return None
             process = subprocess.Popen(
-                command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace"
+                command,
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                text=True,
+                errors="replace",
             )
             self._started.append(process)
             return process
@@ -114,7 +124,7 @@ class Processes:
                 self.percentages[share] = int(progress[1])
             yield line
 
-    def _interrupt_all(self):
+    def interrupt_all(self):
         self.start_no_more()
         for process in self._started:
             # After SIGINT, pytest still stops the servers of its fixtures. Windows cannot send that to one process.
@@ -128,6 +138,12 @@ def _run_shares(shares, costs, options):
     weights = {share: sum(costs.get(file, UNRECORDED).wall_s + 0.1 for file in share) for share in shares}
     processes = Processes(options)
     is_terminal = sys.stdout.isatty()
+
+    def pass_on(_number, _frame):
+        processes.interrupt_all()
+        raise KeyboardInterrupt
+
+    previous_handler = signal.signal(signal.SIGTERM, pass_on)
     with ThreadPoolExecutor(WORKERS) as workers:
         running = [workers.submit(processes.run, share) for share in shares]
         try:
@@ -139,6 +155,8 @@ def _run_shares(shares, costs, options):
         except KeyboardInterrupt:
             processes.start_no_more()  # the terminal has interrupted those that run
             raise
+        finally:
+            signal.signal(signal.SIGTERM, previous_handler)
     if is_terminal:
         print(" " * 45, end="\r")
     return [result for each in running if (result := each.result()) is not None]
@@ -152,7 +170,8 @@ def _print_most_expensive(costs):
     by_wall_time = sorted(costs.items(), key=lambda item: item[1].wall_s, reverse=True)
     print("The most expensive tests:")
     for row, cost in by_wall_time[:PRINTED_TESTS]:
-        print(f"{cost.wall_s:6.1f} s, {cost.cpu_s:5.1f} s of CPU  {row.test}")
+        name = f"{row.file}: its import and its cheap tests" if row.test == row.file else row.test
+        print(f"{cost.wall_s:6.1f} s, {cost.cpu_s:5.1f} s of CPU  {name}")
 
 
 def _verdict(results):
@@ -166,7 +185,8 @@ def run_files(files, options, *, records_times=False):
     runs = (times.LANDING,) if "--landing" in options else (times.LANDING, times.ALL)
     recorded = times.by_file(times.read(times.RECORDED), runs)
     shares = shares_of(files, recorded, WORKERS)
-    print(f"running {len(files)} test files in {len(shares)} processes", flush=True)
+    expected_s = sum(recorded.get(file, UNRECORDED).wall_s for file in files) / WORKERS
+    print(f"test files: {len(files)}; processes at a time: {WORKERS}; expected: {expected_s:.0f} s or more", flush=True)
     began = time.monotonic()
     results = _run_shares(shares, recorded, options)
     if measured := _costs_of(results):
@@ -179,6 +199,8 @@ def run_files(files, options, *, records_times=False):
     if len(results) < len(shares):
         print("The run was stopped at its first failure.")
     verdict = _verdict(results)
+    if verdict == NOTHING:
+        print("The paths have no test files, or marks and options have deselected or skipped all their tests.")
     totals = sum((result.outcomes for result in results), Counter())
     counts = ", ".join(f"{totals[name]} {name}" for name in OUTCOMES if totals[name] or name == "passed")
     print(f"{verdict}: {counts} in {time.monotonic() - began:.0f} s", flush=True)

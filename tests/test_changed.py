@@ -55,6 +55,26 @@ def test_the_plan_has_the_quick_and_static_tests_and_the_checks_of_other_languag
     assert "tests/sim/test_mixed_sim.py" not in plan.test_files
 
 
+def test_a_readme_selects_no_tests():
+    assert changed.tests_of("compat/chaos/README.md") == []
+
+
+def test_tests_that_will_not_run_are_named(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    sources = {
+        "klamm/log/test_inside.py": "",
+        "tests/build/test_hidden.py": "",
+        "tests/test_long.py": "@pytest.mark.only_in_all('why')",
+        "tests/test_plain.py": "",
+    }
+    for name, source in sources.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_text(source)
+    files = [*sources, "tests/test_deleted.py"]
+    assert changed.stray_tests(files) == ["klamm/log/test_inside.py", "tests/build/test_hidden.py"]
+    assert changed.files_with_longer_tests(files) == ["tests/test_long.py"]
+
+
 def test_the_first_failure_ends_the_run(monkeypatch):
     started = []
     monkeypatch.setattr(changed, "_passes", lambda *command: started.append(command[0]) or True)

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from compat.harness.waiting import wait_until
 from tests import times
 from tests.sampling import each_value_once
 from tests.tiers import files_in, shares_of
@@ -134,7 +135,7 @@ def test_the_parallel_run_ends_with_one_summary(project):
     write(project, one=TIERS, two=TIERS + "def test_skipped(): pytest.skip()")
     output = run(project, "tests", "--tier", "quick").stdout
     summary, hint = output.splitlines()[-2:]
-    assert summary.startswith("OK: 2 passed, 1 skipped in ")
+    assert summary.startswith("OK: 2 passed, 1 skipped, 2 deselected in ")
     assert "make test-all" in hint
     assert output.count("passed") == 1
 
@@ -190,7 +191,8 @@ def test_recording_keeps_the_rows_that_it_has_not_measured(project):
     [
         ("--record -k it", [], "cannot be combined with -k"),
         ("--times=file", [], "use --record"),
-        ("--in tests/misspelt", [], "tests/misspelt is no file or folder"),
+        ("--in tests/misspelt", [], "tests/misspelt is not a file or folder"),
+        ("-x tests/test_it.py::test_it", [], "use --in"),
         ("", ["<<<<<<<"], "times.tsv:2 is not a row"),
     ],
 )
@@ -206,9 +208,7 @@ def test_a_run_without_tests_fails(project):
     assert run(project, "tests").returncode == 1
 
 
-@pytest.mark.posix("Windows cannot interrupt one process")
-def test_the_first_failure_stops_the_other_processes_and_their_fixtures(project):
-    endless = """
+ENDLESS = """
 @pytest.fixture
 def server():
     yield
@@ -217,8 +217,21 @@ def test_endless(server):
     open('started', 'w').close()
     time.sleep(100)
 """
+
+
+@pytest.mark.posix("Windows cannot interrupt one process")
+def test_sigterm_stops_the_processes_and_their_fixtures(project):
+    write(project, endless=ENDLESS)
+    with subprocess.Popen([sys.executable, "-m", "tests"], cwd=project) as process:
+        wait_until((project / "started").exists, "the test has begun")
+        process.terminate()
+    assert (process.returncode, (project / "stopped").exists()) == (1, True)
+
+
+@pytest.mark.posix("Windows cannot interrupt one process")
+def test_the_first_failure_stops_the_other_processes_and_their_fixtures(project):
     failing = "def test_wrong():\n    while not os.path.exists('started'): time.sleep(0.02)\n    assert 0"
-    write(project, endless=endless, failing=failing)
+    write(project, endless=ENDLESS, failing=failing)
     done = run(project, "tests", "-x")
     wrong, stop, summary = done.stdout.splitlines()[-3:]
     assert wrong.startswith("FAILED tests/test_failing.py::test_wrong")
@@ -232,7 +245,7 @@ def test_the_parallel_run_ends_with_its_failures(project):
     done = run(project, "tests", "--color=yes")
     wrong, crash, summary = done.stdout.splitlines()[-3:]
     assert wrong.startswith("FAILED tests/test_assertion.py::test_wrong")
-    assert (done.returncode, crash) == (1, "a pytest process exited with status 9")
+    assert (done.returncode, crash) == (1, "the pytest process of tests/test_crash.py exited with status 9")
     assert summary.startswith("FAILED: 0 passed, 1 failed")
 
 

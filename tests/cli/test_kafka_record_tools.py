@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import signal
 import subprocess
 import sys
@@ -202,7 +203,7 @@ def test_refused_arguments(tool, name: str, arguments: list[str], message: str) 
 @pytest.mark.posix("needs a shell of POSIX")
 def test_it_ends_with_the_program_that_reads_its_output(cluster: Cluster, tool) -> None:
     tool("kafka-console-producer", "--topic", "many", stdin="x\n" * 5000)
-    command = f"{' '.join(TOOLS)} kafka-console-consumer --bootstrap-server {cluster.bootstrap_servers}"
+    command = f"{shlex.join(TOOLS)} kafka-console-consumer --bootstrap-server {cluster.bootstrap_servers}"
     out = subprocess.check_output(
         ["sh", "-c", f"{command} --topic many --from-beginning --max-messages 5000 | head -n 2"],
         stderr=subprocess.DEVNULL,

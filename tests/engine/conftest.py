@@ -1,12 +1,12 @@
 """A fake Kafka installation that needs no JVM: its `java` runs klamm with the files that were written for Kafka."""
 
+import shlex
 import sys
 from pathlib import Path
 
 import pytest
 
 JAVA = """\
-#!{python}
 import os, sys
 arguments = sys.argv[1:]
 if arguments == ["-version"]:
@@ -30,7 +30,8 @@ def install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
         (home / "libs").mkdir(parents=True)
         (home / f"libs/kafka_2.13-{release}.jar").touch()
         program.parent.mkdir(parents=True, exist_ok=True)
-        program.write_text(JAVA.format(python=sys.executable, java=java))
+        command = shlex.join([sys.executable, "-c", JAVA.format(java=java)])
+        program.write_text(f'#!/bin/sh\nexec {command} "$@"\n')  # a path after #! cannot have a space
         program.chmod(0o755)
         monkeypatch.setenv("JAVA_HOME", str(program.parents[1]))
         return home

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import json
+import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -30,7 +31,7 @@ def poms(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def maven(folder: Path, monkeypatch: pytest.MonkeyPatch, says: str) -> None:
     """A Maven that fails."""
     program = folder / "mvn"
-    program.write_text(f"#!{sys.executable}\nprint({says!r})\nraise SystemExit(1)\n")
+    program.write_text(f"#!/bin/sh\nprintf '%s\\n' {shlex.quote(says)}\nexit 1\n")
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(folder))
 
