@@ -124,7 +124,9 @@ def test_an_isolated_leader_accepts_a_record_that_is_then_lost(secure):
         old, reports = cluster.leader("t"), []
         cluster.produce("t", "before")
         cluster.node(old, "isolate")
-        only_old = {"bootstrap.servers": cluster.nodes[old].bootstrap_servers, "acks": 1}
+        for other in set(cluster.nodes) - {old}:  # librdkafka asks any broker that it has heard of
+            cluster.fault("hold", client_id="only-old", node=other, times=0, optional=True)
+        only_old = {"bootstrap.servers": cluster.nodes[old].bootstrap_servers, "client.id": "only-old", "acks": 1}
         producer = producer_of(cluster, **only_old)
         assert producer.list_topics("t", 30).topics["t"].partitions[0].leader == old
         producer.produce("t", b"lost", on_delivery=lambda error, record: reports.append(error))
