@@ -72,6 +72,7 @@ $(STAMP): $(INSTALLED_FROM) | $(VENV)/bin/python
 	@$(TOUCH) $@ $(VENV)/.installed $(VENV)/.test-installed
 
 # gssapi is compiled against MIT Kerberos, and the tests start its KDC.
+$(VENV)/.kerberos-installed: export CFLAGS += -O0 -g0 # optimizing gssapi would take a minute
 $(VENV)/.kerberos-installed: $(VENV)/.test-installed
 	PATH="$$PATH:/usr/sbin" .ci/need gcc krb5-config:libkrb5-dev krb5kdc:krb5-kdc kadmind:krb5-admin-server
 	$(call install,.[kerberos])

@@ -143,20 +143,22 @@ def _run_shares(shares, costs, options):
         processes.interrupt_all()
         raise KeyboardInterrupt
 
-    previous_handler = signal.signal(signal.SIGTERM, pass_on)
+    signal.signal(signal.SIGTERM, pass_on)
+    # A shell starts a background job with SIGINT ignored. The pytest processes would inherit that, and not stop.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     with ThreadPoolExecutor(WORKERS) as workers:
         running = [workers.submit(processes.run, share) for share in shares]
         try:
             while wait(running, 1 if is_terminal else 15).not_done:
                 done = sum(weights[share] * processes.percentages.get(share, 0) for share in shares)
                 percent = done / sum(weights.values())
-                state = f"about {percent:.0f} % of the tests are done" if done else "collecting the tests"
+                state = f"about {percent:.0f} % of the tests are done" if done else "the first tests are running"
                 print(f"{time.monotonic() - began:3.0f} s: {state:35}", end="\r" if is_terminal else "\n", flush=True)
         except KeyboardInterrupt:
             processes.start_no_more()  # the terminal has interrupted those that run
             raise
         finally:
-            signal.signal(signal.SIGTERM, previous_handler)
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
     if is_terminal:
         print(" " * 45, end="\r")
     return [result for each in running if (result := each.result()) is not None]

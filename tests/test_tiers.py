@@ -215,17 +215,19 @@ def server():
     open('stopped', 'w').close()
 def test_endless(server):
     open('started', 'w').close()
-    time.sleep(100)
+    time.sleep(60)
+    open('finished', 'w').close()
 """
 
 
 @pytest.mark.posix("Windows cannot interrupt one process")
 def test_sigterm_stops_the_processes_and_their_fixtures(project):
     write(project, endless=ENDLESS)
-    with subprocess.Popen([sys.executable, "-m", "tests"], cwd=project) as process:
+    as_in_the_background = ["sh", "-c", 'trap "" INT; exec "$@"', "-"]
+    with subprocess.Popen([*as_in_the_background, sys.executable, "-m", "tests"], cwd=project) as process:
         wait_until((project / "started").exists, "the test has begun")
         process.terminate()
-    assert (process.returncode, (project / "stopped").exists()) == (1, True)
+    assert (process.returncode, (project / "stopped").exists(), (project / "finished").exists()) == (1, True, False)
 
 
 @pytest.mark.posix("Windows cannot interrupt one process")
@@ -237,7 +239,7 @@ def test_the_first_failure_stops_the_other_processes_and_their_fixtures(project)
     assert wrong.startswith("FAILED tests/test_failing.py::test_wrong")
     assert (done.returncode, stop) == (1, "The run was stopped at its first failure.")
     assert summary.startswith("FAILED: 0 passed, 1 failed")
-    assert (project / "stopped").exists()
+    assert ((project / "stopped").exists(), (project / "finished").exists()) == (True, False)
 
 
 def test_the_parallel_run_ends_with_its_failures(project):
