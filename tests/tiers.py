@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tests.times import Cost
 
-QUICK_MAX_CPU_S = 0.9
+QUICK_MAX_CPU_S = 0.8
 QUICK_MAX_WALL_S = 2.5
 """With these limits, `make test` takes about a minute on two cores. A file may wait for longer than it computes."""
 ALWAYS_QUICK = ("tests/test_readme.py",)
