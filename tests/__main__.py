@@ -51,7 +51,7 @@ def main():
     if any(option.startswith("--times") for option in options):
         parser.error("each process needs --times for itself; use --record to keep the times")
     if named := bare_paths(options):
-        parser.error(f"to run {named[0]}, use --in with its file or folder, or use pytest")
+        print(f"warning: each process gets {named[0]} besides its own files; --in selects files", file=sys.stderr)
     if arguments.record:
         options.append("--ci")  # a skipped test fails then, so its file is not recorded as too cheap
     os.chdir(ROOT)

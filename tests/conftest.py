@@ -39,6 +39,18 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return None if is_quick(file, config.stash[_recorded_costs]) else True
 
 
+@pytest.hookimpl(tryfirst=True)  # before pytest applies -m
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Give the tests of slow files the mark `slow`, if `-m` asks for it."""
+    if "slow" not in config.option.markexpr:
+        return
+    costs = times.by_file(times.read(times.RECORDED))
+    for item in items:
+        file = item.nodeid.partition("::")[0]
+        if file.startswith("tests/") and not is_quick(file, costs):
+            item.add_marker(pytest.mark.slow)
+
+
 def pytest_collection_finish() -> None:
     gc.freeze()  # or each collection of garbage walks through all tests and their parameters
 

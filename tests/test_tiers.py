@@ -31,7 +31,9 @@ def project(tmp_path, monkeypatch):
     shutil.copy(ROOT / "conftest.py", tmp_path)
     for name in ("conftest", "__main__", "parallel", "tiers", "times", "loop_watchdog"):
         shutil.copy(ROOT / f"tests/{name}.py", tmp_path / "tests")
-    (tmp_path / "pytest.ini").write_text("[pytest]\ntestpaths = tests\nmarkers =\n only_in_all\n soak\n not_in_ci")
+    (tmp_path / "pytest.ini").write_text(
+        "[pytest]\ntestpaths = tests\nmarkers =\n slow\n only_in_all\n soak\n not_in_ci"
+    )
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     return tmp_path
 
@@ -67,6 +69,8 @@ def passed(project, *command):
         ("pytest", ["new", "quick"]),
         ("pytest tests", ["busy", "new", "quick", "waiting"]),
         ("pytest -k busy", ["busy"]),
+        ("pytest -m slow", ["busy", "waiting"]),
+        ("pytest -m not(slow)", ["new", "quick"]),
         ("pytest --soak", ["busy", "new", "quick", "soak", "waiting"]),
         ("tests --tier quick", ["new", "quick"]),
         ("tests --tier slow", ["busy", "waiting"]),
@@ -192,7 +196,6 @@ def test_recording_keeps_the_rows_that_it_has_not_measured(project):
         ("--record -k it", [], "cannot be combined with -k"),
         ("--times=file", [], "use --record"),
         ("--in tests/misspelt", [], "tests/misspelt is not a file or folder"),
-        ("-x tests/test_it.py::test_it", [], "use --in"),
         ("", ["<<<<<<<"], "times.tsv:2 is not a row"),
     ],
 )
@@ -201,6 +204,12 @@ def test_bad_input_is_named(project, options, rows, cause):
     record(project, *rows)
     done = run(project, "tests", *options.split())
     assert (done.returncode != 0, cause in done.stderr, "Traceback" in done.stderr) == (True, True, False)
+
+
+def test_a_path_without_its_option_runs_with_a_warning(project):
+    write(project, it="@pytest.mark.slow\ndef test_it(): pass")
+    done = run(project, "tests", "--strict-markers", "tests/test_it.py")
+    assert (done.returncode, "--in selects files" in done.stderr) == (0, True)
 
 
 def test_a_run_without_tests_fails(project):
