@@ -45,7 +45,7 @@ STATE: Key = ("state", 0)
 SPANS_S = (0.9, 70, 1200)
 """All calls of `advance` together stay below the day after which producers expire.
 
-An idempotent producer that retries a batch across its expiry writes that batch twice (see docs/reference/testing.md).
+An idempotent producer that retries a batch across its expiry writes that batch twice (see docs/reference/time.md).
 """
 END_ATTEMPTS = 5
 """How many producers a test tries for `end_transaction`, because most of the time a producer has no transaction."""

@@ -34,15 +34,15 @@ wait. A control with several steps, such as `reset`, `produce` or `node`, then f
 cluster is not left half changed."""
 _RULES: Final = {
     "reset": "reset.md",
-    "produce": "testing.md#writing-records",
+    "produce": "test-data.md#writing-records",
     "wait": "testing.md#waits",
-    "records": "testing.md#reading-records",
+    "records": "test-data.md#reading-records",
     "requests": "reports.md#the-request-log",
     "report": "reports.md#the-report",
-    "compact": "testing.md#compacting-a-topic",
-    "expire_sessions": "testing.md#expiring-logins",
-    "expire_tokens": "testing.md#expiring-logins",
-    "advance": "testing.md#skipping-time",
+    "compact": "time.md#compacting-a-topic",
+    "expire_sessions": "failures.md#expiring-logins",
+    "expire_tokens": "failures.md#expiring-logins",
+    "advance": "time.md#skipping-time",
     "snapshot": "reset.md#snapshots",
     "restore": "reset.md#snapshots",
 }
