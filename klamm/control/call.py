@@ -340,8 +340,8 @@ class ControlledCluster:
 class ControlCall:
     """One running call of a control: its deadline, and methods to run functions inside the nodes.
 
-    `missing` is the reason why the call is still waiting. It becomes the message if the call times out. `warnings` are
-    passed on to the caller if the call succeeds.
+    `missing` is the reason why the call is still waiting. It becomes the message if the call times out. `warnings` and
+    `hints` are passed on to the caller if the call succeeds. A hint is a warning that a correct test can get too.
     """
 
     def __init__(self, cluster: ControlledCluster, timeout_s: float) -> None:
@@ -353,6 +353,7 @@ class ControlCall:
         self.silence = "the nodes did not respond"
         """The reason for a timeout if nothing is `missing`."""
         self.warnings: list[str] = []
+        self.hints: list[str] = []
         self.hard_limit: asyncio.Timeout | None = None
         """Cancels the call if a step runs far beyond the deadline. `dispatch.py` sets it."""
         self._retry_depth = 0

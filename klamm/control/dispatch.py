@@ -78,7 +78,7 @@ async def run_control(
         add_control(cluster, name, given)
     elif name == "note" and "topic" in given:
         await _remember_failure(cluster, began_ms)
-    return Warned(result, call.warnings) if call.warnings else result
+    return Warned(result, call.warnings, call.hints) if call.warnings or call.hints else result
 
 
 async def _remember_failure(cluster: ControlledCluster, began_ms: int) -> None:

@@ -21,6 +21,7 @@ class KlammWarning(UserWarning):
     """A test may be passing without having checked what it means to, and klamm cannot tell.
 
     The warning becomes an error only with a filter that names this class, not with a general one such as `-W error`.
+    A hint, which a correct test can get too, is only shown even then. `KLAMM_FAIL_ON_WARNINGS=1` makes both errors.
 
     Example:
         ```python
@@ -34,6 +35,8 @@ class Warned(NamedTuple):
 
     result: Any
     warnings: list[str]
+    hints: list[str]
+    """The warnings that a correct test can get too. In Python, a filter for `KlammWarning` does not make them errors."""
 
 
 class ClusterError(RuntimeError):

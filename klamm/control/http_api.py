@@ -135,7 +135,7 @@ class ControlPort:
             result = await run_control(self._cluster, name, _arguments(request))
             if isinstance(result, Warned):
                 response = await self._response(name, result.result)
-                return response._replace(headers=[(WARNINGS_HEADER, json.dumps(result.warnings))])
+                return response._replace(headers=[(WARNINGS_HEADER, json.dumps(result.warnings + result.hints))])
             return await self._response(name, result)
         except ControlError as error:
             return _error(error)

@@ -833,6 +833,8 @@ class Cluster(Controls["testing.Fault"]):
 
         for text in result.warnings:
             warn(text)
+        for text in result.hints:
+            warn(text, may_raise=False)
         return result.result
 
     def _control_in_fork(self, name: str, /, **arguments: Any) -> Any:
