@@ -174,7 +174,9 @@ class Controls(ABC, Generic[FaultHandle]):
         """Run a control with the arguments that its method was called with."""
 
     @control("rollback.reset", is_exclusive=True, is_cancellable=False, deletes=True)
-    def reset(self, *, keep: Keep | None = None, timeout: Duration | None = 30) -> results.Deletion:
+    def reset(
+        self, *, keep: Keep | None = None, keep_topics: bool = False, timeout: Duration | None = 30
+    ) -> results.Deletion:
         """Delete all topics, groups and schemas, and create the declared topics and records again.
 
         This also deletes what a data directory had at startup. Clients can stay connected.
@@ -182,6 +184,8 @@ class Controls(ABC, Generic[FaultHandle]):
         Args:
             keep: What to leave as it is: any of "users", "acls", "quotas" and "settings", or "all". The default is
                 the pytest setting `klamm_reset_keep`, or else nothing.
+            keep_topics: Only empty the topics that are not declared, such as those that the application has created at
+                its startup. They keep their partitions and settings.
 
         Example:
             ```python
@@ -393,8 +397,14 @@ class Controls(ABC, Generic[FaultHandle]):
         partition: int | None = None,
         records: int | None = None,
         max_records: int | None = None,
+        during: Duration | None = None,
         timeout: Duration | None = None,
     ) -> results.RecordCount: ...
+
+    @overload
+    def wait(
+        self, *, in_sync: Literal[True], topic: str | None = None, timeout: Duration | None = None
+    ) -> results.InSync: ...
 
     @overload
     def wait(
@@ -416,18 +426,20 @@ class Controls(ABC, Generic[FaultHandle]):
         hits: int | None = None,
         disconnected_ok: bool = False,
         missing_ok: bool = False,
+        during: Duration | None = None,
+        in_sync: bool = False,
         timeout: Duration | None = None,
-    ) -> results.GroupState | results.GroupLag | results.RecordCount | results.RuleState:
-        """Wait until a group is stable or has caught up, a topic has records, or a fault rule has been applied.
+    ) -> results.GroupState | results.GroupLag | results.RecordCount | results.InSync | results.RuleState:
+        """Wait for a group, a topic's records, in-sync replicas, or a fault rule.
 
         The result depends on the arguments: a `GroupState` for `group`, a `GroupLag` for `group` with `lag`, a
-        `RecordCount` for `topic`, and a `RuleState` for `fault`.
+        `RecordCount` for `topic`, an `InSync` for `in_sync`, and a `RuleState` for `fault`.
 
         Args:
             group: Wait until this group is stable and its members are fetching, or with `lag` until it has caught up.
             members: The exact number of members. By default, any number above zero is enough.
             lag: The maximum number of records that may follow the group's committed offsets.
-            topic: Without `group`, wait for records in this topic. With `group`, consider only this topic.
+            topic: Wait for records in this topic. With `group` or `in_sync`, consider only this topic.
             partition: Count the lag or the records only in this partition of `topic`.
             records: The minimum number of committed records in `topic`. The default is 1, or 0 with `max_records`.
             max_records: Fail at once if `topic` has more committed records. A topic that does not exist has none.
@@ -435,13 +447,33 @@ class Controls(ABC, Generic[FaultHandle]):
             hits: The minimum number of times that `fault` has been applied. The default is 1.
             disconnected_ok: Also count members that are not connected, such as one that the test has killed.
             missing_ok: With `members=0`, accept a group that does not exist, even if its name looks like a typo.
+            during: Keep checking `max_records` for this long, for an application that may write later. This time is
+                added to the `timeout`.
+            in_sync: Wait until all replicas of all partitions are in sync, for example after a broker has come back.
 
         Example:
             ```python
             cluster.wait(group="billing", members=2)
             cluster.wait(group="billing", lag=0, timeout="1m")
             cluster.wait(topic="invoices", records=10)
-            cluster.wait(topic="orders-dlq", max_records=0)
+            cluster.wait(topic="orders-dlq", max_records=0, during="1s")
+            cluster.wait(in_sync=True)
+            ```
+        """
+
+    @control("waiting.absence", "topic")
+    def recheck(self, topic: str | None = None, *, timeout: Duration | None = None) -> results.Rechecked:
+        """Repeat the checks for absence, and warn if one has returned too early.
+
+        These checks are a `wait` with `max_records`, and a `records` that has found nothing. The end of a test, `reset`
+        and `restore` do this too, so only a test in a language without a package needs to call it.
+
+        Args:
+            topic: Repeat only the checks of this topic.
+
+        Example:
+            ```python
+            cluster.recheck()
             ```
         """
 
@@ -508,6 +540,24 @@ class Controls(ABC, Generic[FaultHandle]):
         Example:
             ```python
             assert cluster.offsets("billing")["partitions"][0]["offset"] == 3
+            ```
+        """
+
+    @control("topic_data.settlements", "group")
+    def settlements(
+        self, group: str, topic: str | None = None, *, timeout: Duration | None = None
+    ) -> results.Settlements:
+        """Show which records a share group has accepted, rejected or dropped since the last reset.
+
+        The broker drops a record that has run out of delivery attempts.
+
+        Args:
+            group: The id of a share group.
+            topic: Show only the records of this topic.
+
+        Example:
+            ```python
+            assert cluster.settlements("workers")["accepted"] == 2
             ```
         """
 

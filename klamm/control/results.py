@@ -172,6 +172,39 @@ class RecordCount(TypedDict):
     records: int
 
 
+class InSync(TypedDict):
+    """The number of partitions, all of whose replicas are in sync."""
+
+    partitions: int
+
+
+class Rechecked(TypedDict):
+    """The number of checks for absence that were repeated, and how many of them had returned too early."""
+
+    checks: int
+    too_early: int
+
+
+class Settlement(TypedDict):
+    """How a share group has settled a record, and how often the record was delivered."""
+
+    topic: str
+    partition: int
+    offset: int
+    outcome: Literal["accepted", "rejected", "dropped"]
+    deliveries: int
+
+
+class Settlements(TypedDict):
+    """The records that a share group has settled: their number by outcome, and each one by partition and offset."""
+
+    group: str
+    accepted: int
+    rejected: int
+    dropped: int
+    records: list[Settlement]
+
+
 class RuleState(TypedDict):
     """A fault rule and how often it was applied.
 

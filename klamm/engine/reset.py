@@ -93,7 +93,7 @@ async def remember(call: ControlCall, *, has_users: bool) -> None:
     baseline.features = await call.retry(lambda: call.brokers[0].call(KafkaNodeContext.feature_levels, ()))
 
 
-async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> results.Deletion:
+async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None, keep_topics: bool) -> results.Deletion:
     cluster = call.cluster
     baseline, seed = cluster.singleton(_Baseline), cluster.seed or Seed()
     deleted_topics: set[str] = set()

@@ -43,7 +43,7 @@ from klamm.server.topic_listing import INTERNAL_TOPICS
 _HOW_TO_GO_ON: Final = "The data is deleted, but that member may read new records twice: call reset again"
 
 
-async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None) -> results.Deletion:
+async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None, keep_topics: bool) -> results.Deletion:
     await recover(call)
     await call.require_all_brokers(includes_stopped=True)
     await call.run_on_brokers(_check_deletable)

@@ -42,7 +42,7 @@ from klamm.tuples import NamedTuple
 
 _KINDS: Final = (
     "group [members] [topic] [disconnected_ok] [missing_ok], group lag [topic [partition]], "
-    "topic [partition] [records] [max_records], fault [hits]"
+    "topic [partition] [records] [max_records [during]], in_sync [topic], fault [hits]"
 )
 _COUNTED_MAX: Final = 10_000
 """The number of records beyond the allowed lag after which a wait stops counting in a partition."""
@@ -62,7 +62,9 @@ async def wait(
     max_records: int | None,
     disconnected_ok: bool,
     missing_ok: bool,
-) -> results.GroupState | results.GroupLag | results.RecordCount | results.RuleState:
+    during: int | None,
+    in_sync: bool,
+) -> results.GroupState | results.GroupLag | results.RecordCount | results.InSync | results.RuleState:
     given = {name for name, value in locals().items() if value is not None and value is not False} - {"call"}
     if missing_ok and members != 0:
         raise ControlError(BAD_ARGUMENT, "missing_ok needs members=0: a group that does not exist has no members")
@@ -85,6 +87,10 @@ async def wait(
             way_out = "To assert that there is none, pass max_records=0"
             call.warnings.append(f"wait: records=0 is a minimum, and topic {topic} has {state['records']}. {way_out}")
         return state
+    if in_sync and given <= {"in_sync", "topic"}:
+        from klamm.control.waiting.in_sync import wait_until_in_sync
+
+        return await wait_until_in_sync(call, topic)
     if fault is not None and given <= {"fault", "hits"}:
         from klamm.control.disruptions.faults import wait_for_hits
 
