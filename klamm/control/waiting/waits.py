@@ -9,14 +9,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import Awaitable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Iterable
 from typing import Final
 
 from klamm.client import groups, offsets
-from klamm.client.operation import FindLeaders, Operation
-from klamm.client.routing import NoSuchPartition, find_topic, partitions_of
 from klamm.client.share_progress import finished_offsets
-from klamm.client.topics import list_topics
 from klamm.control import results
 from klamm.control.call import ControlCall
 from klamm.control.catching_up import scopes
@@ -24,18 +21,18 @@ from klamm.control.catching_up.barrier import catch_up
 from klamm.control.disruptions.groups import check_stable, epoch_of, group_of, on_coordinator
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.engine_interface import PartitionReader
-from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
-from klamm.control.names import are_siblings, is_clear_typo, misspelling_of, partition_names
+from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ControlError, NotYet
+from klamm.control.names import is_clear_typo, misspelling_of, partition_names
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.consumers import former_topics, has_looked_up_end
 from klamm.control.tracking.fetches import fetched_since, watch_fetches
 from klamm.control.tracking.member_tracker import tracker_of
-from klamm.control.waiting.counting import committed_reader, count_records, held_back
 from klamm.control.waiting.lag import Lag, explanations, lags_of
+from klamm.control.waiting.partitions import awaited_partitions, partitions_anywhere, topic_names
+from klamm.control.waiting.record_counts import check_max_records, wait_for_records
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
-from klamm.metadata.controller.topic_names import invalid_name_reason
 from klamm.runtime.steps import Work
 from klamm.system.humanize import counted
 from klamm.tuples import NamedTuple
@@ -80,9 +77,9 @@ async def wait(
         return await _wait_for_lag(call, group, lag, topic, partition)
     if topic is not None and given <= {"topic", "partition", "records", "max_records"}:
         if max_records is not None:
-            return await _check_max_records(call, topic, partition, records or 0, max_records)
+            return await check_max_records(call, topic, partition, records or 0, max_records)
         await catch_up(call, scopes.of_topic(topic, partition))
-        state = await _wait_for_records(call, topic, partition, 1 if records is None else records)
+        state = await wait_for_records(call, topic, partition, 1 if records is None else records)
         if records == 0 and state["records"]:
             way_out = "To assert that there is none, pass max_records=0"
             call.warnings.append(f"wait: records=0 is a minimum, and topic {topic} has {state['records']}. {way_out}")
@@ -108,24 +105,6 @@ async def _existing(attempt: Awaitable[results.GroupLag]) -> results.GroupLag:
         if error.code == errors.GROUP_ID_NOT_FOUND:
             raise NotYet(error.message) from None
         raise
-
-
-async def _partitions_anywhere(call: ControlCall, topics: Collection[str]) -> set[TopicPartition]:
-    """Return all partitions of these topics. Every broker is asked, because some brokers may have stale metadata."""
-    return set().union(*await call.run_on_brokers(_known_partitions, sorted(topics))) if topics else set()
-
-
-def _known_partitions(context: NodeContext, topics: list[str]) -> Work[list[TopicPartition]]:
-    def find() -> Operation[list[TopicPartition]]:
-        partitions = []
-        for name, topic in (yield FindLeaders(topics)).items():
-            if not isinstance(topic, KafkaError):
-                partitions += [(name, index) for index in topic.leaders]
-            elif topic.code not in (errors.UNKNOWN_TOPIC_OR_PARTITION, errors.INVALID_TOPIC_EXCEPTION):
-                raise topic
-        return partitions
-
-    return context.run(find())
 
 
 @per_engine(lambda engine: engine.group_type)
@@ -177,7 +156,7 @@ async def _wait_until_stable(
                     await _check_missing_group(call, group_id)
                 return {"group": group_id, "type": None, "state": "Dead", "epoch": 0, "members": []}
             raise NotYet(error.message) from None
-        if new := await _partitions_anywhere(call, {name for name, _ in stable.awaited}) - stable.awaited:
+        if new := await partitions_anywhere(call, {name for name, _ in stable.awaited}) - stable.awaited:
             raise NotYet(f"group {group_id} has not assigned {partition_names(new)}", stable.state)
         if stable.unplaced:
             await _check_fetched(call, group_id, stable)
@@ -312,7 +291,7 @@ def _stable(
     if topic is None:
         awaited = yield from _subscribed(context, group_id)
     else:
-        awaited = set((yield from _partitions(context, topic)))
+        awaited = set((yield from awaited_partitions(context, topic)))
         held = {(client_id, partition) for client_id, partition in held if partition in awaited}
     held_partitions = {partition for _, partition in held}
     free = awaited - held_partitions
@@ -394,7 +373,7 @@ async def partitions_read(call: ControlCall, group_id: str, topic: str | None) -
         topics = {name for name, _ in in_use}.union(*former)
     else:
         topics = {topic}
-    return await _partitions_anywhere(call, topics)
+    return await partitions_anywhere(call, topics)
 
 
 async def catch_up_with_group(call: ControlCall, group_id: str, topic: str | None, index: int | None = None) -> None:
@@ -442,14 +421,10 @@ async def _warn_if_nothing_was_read(call: ControlCall, state: results.GroupLag) 
                 await warn_if_skipped(call, state)
     elif not state["lag"]:
         own = {row["topic"] for row in state["partitions"]}
-        others = set(await call.run_on_any_broker(_topic_names)) - own
+        others = set(await call.run_on_any_broker(topic_names)) - own
         for name in sorted(own):
             if meant := misspelling_of(name, others):
                 call.warnings.append(f"wait: group {state['group']} reads the empty topic {name}, and not {meant}")
-
-
-def _topic_names(context: NodeContext) -> Work[list[str]]:
-    return [topic.name for topic in (yield from context.run(list_topics()))]
 
 
 async def _check_lag(
@@ -514,80 +489,3 @@ def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[Topi
                 reasons[0] = f"with no members, {reasons[0]}"
         raise NotYet("; ".join(reasons), state)
     return state
-
-
-def _partitions(context: NodeContext, topic: str, index: int | None = None) -> Work[list[TopicPartition]]:
-    try:
-        return list((yield from context.run(partitions_of([topic], () if index is None else [index]))))
-    except NoSuchPartition as error:
-        raise NotYet(error.message) from None
-
-
-# -- records --
-
-
-class _Counted(NamedTuple):
-    """The progress of counting a topic's records, kept between attempts."""
-
-    topic_id: bytes = b""
-    positions: Mapping[TopicPartition, int] = {}
-    records: int = 0
-
-
-async def _wait_for_records(call: ControlCall, topic: str, index: int | None, count: int) -> results.RecordCount:
-    so_far = _Counted()
-
-    async def attempt() -> results.RecordCount:
-        nonlocal so_far
-        so_far = await call.run_on_any_broker(_count, topic, index, so_far)
-        state: results.RecordCount = {"topic": topic, "records": so_far.records}
-        if so_far.records < count:
-            place = f"topic {topic}" if index is None else f"partition {topic}-{index}"
-            reason = f"{place} has {so_far.records} of {count} committed records"
-            reason += await call.run_on_any_broker(held_back, list(so_far.positions))
-            raise NotYet(reason, state)
-        return state
-
-    return await call.retry(attempt)
-
-
-async def _check_max_records(
-    call: ControlCall, topic: str, index: int | None, least: int, most: int
-) -> results.RecordCount:
-    """Wait for `least` records, and raise ControlError if there are more than `most`."""
-    if least > most:
-        raise ControlError(BAD_ARGUMENT, f"records={least} contradicts max_records={most}")
-    if reason := invalid_name_reason(topic):
-        raise ControlError(BAD_ARGUMENT, f"max_records needs the name of one topic. {reason}")
-    unreplicated = await catch_up(call, scopes.of_topic(topic, index))
-    existing = await call.retry(lambda: _partitions_anywhere(call, [topic]))
-    if existing and index is not None and (topic, index) not in existing:
-        raise ControlError(NOT_FOUND, f"topic {topic} has no partition {index}")
-    if least == 0 and not existing:
-        names = await call.run_on_any_broker(_topic_names)
-        clear_typos = (name for name in names if is_clear_typo(topic, name) and not are_siblings(topic, name))
-        if meant := misspelling_of(topic, names) or next(clear_typos, None):
-            call.warnings.append(f"wait: topic {topic} is empty only because it does not exist; did you mean {meant}?")
-        return {"topic": topic, "records": 0}
-    state = await _wait_for_records(call, topic, index, least)
-    if state["records"] > most:
-        raise ControlError(CONFLICT, f"max_records is {most}, but topic {topic} has {state['records']}", state)
-    partitions = await call.retry(lambda: call.run_on_any_broker(_partitions, topic, index))
-    if hidden := await call.run_on_any_broker(held_back, partitions):
-        call.warnings.append(f"wait: topic {topic} may have more than {most} records{hidden}")
-    elif unreplicated:
-        reason = f"a follower that is down or cut off holds back records in {partition_names(unreplicated)}"
-        call.warnings.append(f"wait: topic {topic} may have more than {most} records; {reason}")
-    return state
-
-
-def _count(context: NodeContext, topic: str, index: int | None, before: _Counted) -> Work[_Counted]:
-    partitions = yield from _partitions(context, topic, index)
-    topic_id = (yield from context.run(find_topic(topic))).topic_id
-    if topic_id != before.topic_id:
-        before = _Counted()
-    reader = yield from context.run(
-        committed_reader({partition: before.positions.get(partition, 0) for partition in partitions})
-    )
-    count = yield from context.run(count_records(reader))
-    return _Counted(topic_id, reader.positions, before.records + count)
