@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from klamm.control.arguments import checked_arguments, doubts_about_times, duration_ms
 from klamm.control.declarations import CONTROLS, RuleKeys
 from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError, ControlTimeoutError, Warned
+from klamm.control.tracking.ledger import Ledger
 from klamm.control.tracking.timeline import add_control
 from klamm.kproto.errors import KafkaError
 
@@ -74,6 +75,7 @@ async def run_control(
         if error.status == TIMED_OUT and name in ("wait", "records") and timeout_s:
             await _remember_failure(cluster, began_ms)
         raise
+    cluster.singleton(Ledger).add_control(name, checked, result)
     if name == "wait":
         add_control(cluster, name, given)
     elif name == "note" and "topic" in given:
@@ -92,6 +94,8 @@ async def _run(call: ControlCall, name: str, function: Callable[[ControlCall], A
     try:
         async with asyncio.timeout(timeout_s + _LAST_STEP_S) as call.hard_limit:
             async with cluster.exclusive if CONTROLS[name].is_exclusive else contextlib.nullcontext():
+                if name in ("reset", "restore") and cluster.singleton(Ledger).has_checks:
+                    await function_of("recheck")(call, topic=None)
                 return await function(call)
     except TimeoutError:
         missing = call.missing

@@ -36,7 +36,7 @@ class Warned(NamedTuple):
     result: Any
     warnings: list[str]
     hints: list[str]
-    """The warnings that a correct test can get too. In Python, a filter for `KlammWarning` does not make them errors."""
+    """The warnings that a correct test can get too. A filter for `KlammWarning` does not make them errors."""
 
 
 class ClusterError(RuntimeError):

@@ -48,6 +48,7 @@ class Hook:
         prefers_child: bool = False,
         engine_choice: Mapping[str, str] | None = None,
         reset_keeps: Sequence[str] = (),
+        fails_on_warnings: bool = False,
     ) -> None:
         self.watchers = list(watchers)
         self.prefers_child = prefers_child
@@ -56,6 +57,8 @@ class Hook:
         """The defaults for `Cluster`'s arguments `engine`, `provider` and `kafka_home`."""
         self.reset_keeps = reset_keeps
         """The default for `reset`'s argument `keep`."""
+        self.fails_on_warnings = fails_on_warnings
+        """Whether every `KlammWarning` is an error, even without `KLAMM_FAIL_ON_WARNINGS`."""
 
 
 class Watcher:

@@ -29,6 +29,7 @@ from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.testing import fake_files
 from klamm.testing.cluster_thread import ClusterThread, NodeStatus
+from klamm.testing.doubts import fails_on_warnings, show, warn
 from klamm.testing.imports import when_imported
 from klamm.testing.logs import THREAD_NAME
 from klamm.testing.threads import in_background, is_in_event_loop, on_cancel, patched_by_greenlets
@@ -246,6 +247,8 @@ class Cluster(Controls["testing.Fault"]):
 
     _rule_checks: RuleChecks | None = None
     """The fault rules to check when the cluster stops, if there is no pytest plugin to do so."""
+    _may_have_checks = False
+    """Whether this process may have made a check for absence that has not been repeated."""
 
     def __init__(
         self,
@@ -306,6 +309,7 @@ class Cluster(Controls["testing.Fault"]):
             self._kafka = kafka_of(engine, provider, kafka_home)
             self._spec.check_as_arguments()
             _check_inline_seed(self._spec)
+            fails_on_warnings()  # refuse an invalid value now, and not with the first warning
             self._earlier, self._start_timeout_s = earlier_behaviours(), _start_timeout_s(start_timeout)
         except (ValueError, OSError, ControlError) as error:
             raise InvalidArgumentError(str(error)) from None
@@ -493,9 +497,31 @@ class Cluster(Controls["testing.Fault"]):
         supervisor, self._supervisor = self._supervisor, None
         try:
             if supervisor is not None and os.getpid() == self._owner:
+                self._end_failures()  # an application that flushes its producer would wait for a paused broker
                 supervisor.close()
+            self._recheck(has_failed=sys.exception() is not None)
         finally:
             self._stop_nodes()
+
+    def _end_failures(self) -> None:
+        from klamm.control.disruptions.recovery import end_failures
+
+        with contextlib.suppress(ClusterError):  # the applications must be stopped anyway
+            self._control("report", end_failures, since=None)  # `report` stays out of the timeline
+
+    def _recheck(self, *, has_failed: bool) -> None:
+        """Repeat the test's checks for absence. A warning must not hide the error of a test that `has_failed`."""
+        __tracebackhide__ = True
+        if not self._may_have_checks or self._host is None or os.getpid() != self._owner:
+            return
+        self._may_have_checks = False
+        with contextlib.suppress(ClusterError):  # the cluster's process has exited
+            result = self._host.control("recheck", {}, None)
+            for text in result.hints if isinstance(result, Warned) else ():
+                if has_failed:
+                    show(text)
+                else:
+                    warn(text, may_raise=False)
 
     def _stop_nodes(self) -> None:
         try:
@@ -761,6 +787,7 @@ class Cluster(Controls["testing.Fault"]):
         arguments = {key: list(each) if isinstance(each, lazy) else each for key, each in arguments.items()}
         for watcher in testing.hook.watchers:
             watcher.before_control(self, name, arguments, is_wait=_is_wait(name, arguments))
+        self._may_have_checks |= name == "records" or arguments.get("max_records") is not None
         run = partial(self._control, name, **arguments)
         if name == "records" and callable(arguments.get("where")):
             from klamm.control.dispatch import TIMEOUT_S as DEFAULT_S
@@ -829,8 +856,6 @@ class Cluster(Controls["testing.Fault"]):
                 raise
         if not isinstance(result, Warned):
             return result
-        from klamm.testing.doubts import warn
-
         for text in result.warnings:
             warn(text)
         for text in result.hints:

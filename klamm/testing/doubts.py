@@ -2,20 +2,46 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import warnings
 from types import FrameType
+from typing import Final
 
 from klamm import testing
 from klamm.control.errors import KlammWarning
+
+VARIABLE: Final = "KLAMM_FAIL_ON_WARNINGS"
+
+
+def fails_on_warnings() -> bool:
+    """Return whether every warning fails its test. Raises ValueError if the variable is not a boolean."""
+    value = os.environ.get(VARIABLE, "").strip().lower()
+    if value not in ("", "0", "false", "1", "true"):
+        raise ValueError(f"{VARIABLE} must be 1, true, 0 or false, not {value!r}")
+    return testing.hook.fails_on_warnings or value in ("1", "true")
 
 
 def warn(text: str, *, may_raise: bool = True) -> None:
     """Issue a `KlammWarning` for the line of the test that has called klamm.
 
     A general filter such as `-W error` only shows it, because the test may be correct, and must then keep passing.
-    If `may_raise` is false, even a filter for `KlammWarning` only shows it.
+    If `may_raise` is false, it is a hint: even a filter for `KlammWarning` only shows it. With `fails_on_warnings`,
+    both kinds are raised.
     """
+    __tracebackhide__ = True
+    if fails_on_warnings() and not _is_expected(text):
+        raise KlammWarning(text)
+    _issue(text, may_raise=may_raise)
+
+
+def show(text: str) -> None:
+    """Issue a warning that never raises, because another exception is on its way, which it must not replace."""
+    __tracebackhide__ = True
+    _issue(text, may_raise=False)
+
+
+def _issue(text: str, *, may_raise: bool) -> None:
     __tracebackhide__ = True
     frame: FrameType = sys._getframe()
     level = 1
@@ -30,6 +56,15 @@ def warn(text: str, *, may_raise: bool = True) -> None:
         warnings.showwarning(warning, KlammWarning, frame.f_code.co_filename, frame.f_lineno)
 
 
+def _is_expected(text: str) -> bool:
+    """Return whether the test expects a warning, with `pytest.warns` or a filter that ignores this warning."""
+    for action, message, category, _, _ in warnings.filters:
+        if issubclass(KlammWarning, category) and (message is None or message.match(text)):
+            is_specific = category is KlammWarning or message is not None
+            return action == "always" or (action == "ignore" and is_specific)
+    return False
+
+
 def warn_if_caught(failure: str, *, may_be_expected: bool = False) -> None:
     """Warn of a failed check in case the test catches the exception that carries it, and passes.
 
@@ -39,4 +74,4 @@ def warn_if_caught(failure: str, *, may_be_expected: bool = False) -> None:
     """
     __tracebackhide__ = True
     if not any(watcher.warns_if_passed(failure, may_raise=not may_be_expected) for watcher in testing.hook.watchers):
-        warn(failure, may_raise=False)  # another exception is on its way, which this must not replace
+        show(failure)

@@ -72,6 +72,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     text = "what reset() keeps by default: some of users, acls, quotas and settings, or all, as in klamm 0.1"
     parser.getgroup("klamm").addoption("--klamm-reset-keep", metavar="LIST", help=text)
     parser.addini("klamm_reset_keep", text, type="args")
+    text = "fail a test that gets a warning from klamm, even a hint"
+    parser.getgroup("klamm").addoption("--klamm-fail-on-warnings", action="store_true", help=text)
+    parser.addini("klamm_fail_on_warnings", text, type="bool", default=False)
     for name, text in _ENGINE_OPTIONS.items():
         parser.getgroup("klamm").addoption(f"--klamm-{name.replace('_', '-')}", metavar=name.upper(), help=text)
         parser.addini(f"klamm_{name}", text)
@@ -127,6 +130,7 @@ def pytest_configure(config: pytest.Config) -> None:
         prefers_child=config.getoption("--klamm-process") or config.getini("klamm_process"),
         engine_choice=_engine_choice(config),
         reset_keeps=_reset_keeps(config),
+        fails_on_warnings=config.getoption("--klamm-fail-on-warnings") or config.getini("klamm_fail_on_warnings"),
     )
     config.add_cleanup(lambda: setattr(testing, "hook", outer))
     config.addinivalue_line("markers", f"{_MARKER}(**arguments): those of klamm.testing.Cluster, for klamm's fixtures")
@@ -376,6 +380,8 @@ class _Watcher(testing.Watcher):
         self._is_in_test = False
         try:
             self._raise_crash()
+            for cluster in list(self._running):
+                cluster._recheck(has_failed=not has_passed)
             if has_passed:
                 self._warn_of_late_checks()
         except (Exception, pytest.fail.Exception, pytest.skip.Exception) as crash:

@@ -84,9 +84,14 @@ OPTIONS = {
     ("requests", "complete"),
     ("report", "since"),
     ("wait", "disconnected_ok"),
+    ("wait", "during"),
+    ("wait", "in_sync"),
+    ("recheck", "topic"),
+    ("settlements", "group"),
+    ("settlements", "topic"),
     ("events", "unasked_since"),
 }
-"""The arguments of the controls that observe, but that state no condition."""
+"""The arguments of the observing controls that state no condition, or whose cases are in other files."""
 ACTIONS = {
     # control: arguments with which it cannot do what the test means
     "create_topic": {"topic": "orders"},

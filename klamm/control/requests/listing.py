@@ -10,6 +10,7 @@ from itertools import repeat
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError
+from klamm.control.existence import is_known
 from klamm.control.names import misspelling_of
 from klamm.control.requests.collecting import Collector, NodeLog
 from klamm.control.requests.decoding import EntryDecoder, Request
@@ -81,7 +82,7 @@ async def requests(
     logs, epoch_ms, log.dropped = await _collect(call, wanted, chosen, complete=complete)
     seen = await run_in_turns(call.cluster.clock, _list(logs, wanted, epoch_ms, log))
     for key, name in ("topic", topic), ("group", group), ("client_id", client_id):
-        if name is not None and (meant := misspelling_of(name, seen[key])):
+        if name is not None and (meant := misspelling_of(name, seen[key])) and not await is_known(call, key, name):
             call.warnings.append(f"requests: no request has {key}={name}; did you mean {meant}?")
     return log
 

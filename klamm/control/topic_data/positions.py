@@ -9,6 +9,7 @@ from klamm.client import groups
 from klamm.client.offsets import Position, find_positions
 from klamm.control.disruptions.groups import on_coordinator
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
+from klamm.control.existence import group_ids
 from klamm.control.names import suggestion
 from klamm.control.node_context import per_engine
 from klamm.control.topic_data.topics import existing_partitions
@@ -92,7 +93,7 @@ async def _of_existing_group(call: ControlCall, group_id: str, attempt: Awaitabl
     except KafkaError as error:
         if error.code != errors.GROUP_ID_NOT_FOUND:
             raise
-    known = await call.run_on_any_broker(_group_ids)
+    known = await call.run_on_any_broker(group_ids)
     raise ControlError(NOT_FOUND, f"group {group_id} does not exist{suggestion(group_id, known)}")
 
 
@@ -110,10 +111,6 @@ def _unload_shares(context: NodeContext, group_id: str) -> Work[bool]:
         if partition.key.group_id == group_id and partition.failure is None:
             partition.close(KafkaError(errors.NOT_LEADER_OR_FOLLOWER))
     return True
-
-
-def _group_ids(context: NodeContext) -> Work[list[str]]:
-    return [group.group_id for group in (yield from context.run(groups.list_groups()))]
 
 
 def _commit(

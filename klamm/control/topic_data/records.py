@@ -17,6 +17,7 @@ from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.node_context import NodeContext
 from klamm.control.results import Record
 from klamm.control.topic_data.topics import existing_partitions
+from klamm.control.tracking.ledger import AbsenceCheck, Ledger
 from klamm.control.waiting.counting import committed_reader, held_back
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
@@ -83,6 +84,13 @@ async def records(
 
     await catch_up(call, scopes.of_topic(topic, partition))
     found = await call.retry(attempt)
+    ledger = call.cluster.singleton(Ledger)
+    ledger.add_returned(rows[-1] for rows in matching.values() if rows)
+    if not found:
+        now_ms = call.cluster.clock.time_ms()
+        ledger.add_check(
+            AbsenceCheck("records", topic, partition, where, 0, 0, progress.topic_id, progress.positions, now_ms)
+        )
     if where is not None:
         from klamm.control.record_filter import doubt_about
 
@@ -121,6 +129,13 @@ def schemas_of(context: NodeContext, subject: str = "decode") -> Schemas:
             way_out += '; for plain JSON, use decode="json"'
         raise ControlError(CONFLICT, f"{subject} needs the Schema Registry: {way_out}")
     return context.schemas.fresh()
+
+
+def records_after(context: NodeContext, check: AbsenceCheck) -> Work[list[Record]]:
+    """Return the matching records that have arrived since a check. This does not wait for a missing leader."""
+    query = _Query(check.topic, check.partition, False, check.where)
+    _, rows = yield from _read(context.retrying_for(0), query, _Progress(check.topic_id, check.positions))
+    return [record for _, of_partition in sorted(rows.items()) for record in of_partition]
 
 
 def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[_Progress, dict[int, list[Any]]]]:

@@ -29,7 +29,7 @@ _READS: Final = frozenset({"records", "offsets", "requests", "events"})
 """The controls that are listed only if they fail."""
 WAITS: Final = frozenset({"wait", "records", "offsets", "note"})
 """The controls whose failure the report explains. A note can stand for a wait in the test's own process."""
-_NEVER_LISTED: Final = frozenset({"report", "note"})
+_NEVER_LISTED: Final = frozenset({"report", "note", "recheck"})
 _CLEANUPS: Final = frozenset({"clear", "recover", "reset", "restore"})
 
 

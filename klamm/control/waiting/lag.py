@@ -30,7 +30,7 @@ class Lag(NamedTuple):
 
     - `offset` is the group's committed offset, or None.
     - `position` is the offset from which records are counted.
-    - `log_end` is the leader's log end offset.
+    - `log_start` and `log_end` are the leader's log start and end offsets.
     - `readable` counts the records that can be fetched now.
     - `blocked` counts the records after an open transaction, or in a transaction whose markers are still being written.
     - `unreplicated` counts the records above the high watermark. A producer with acks=1 considers them written.
@@ -38,6 +38,7 @@ class Lag(NamedTuple):
 
     offset: int | None
     position: int
+    log_start: int
     log_end: int
     readable: int
     blocked: int
@@ -77,7 +78,8 @@ def lags_of(
             reader = Reader({partition: part.start}, {partition: min(part.stop, stable_end)}, is_committed=True)
             readable += yield from count_records(reader, limit)
             blocked += yield from _count_blocked(partition, max(part.start, stable_end), part.stop, ongoing)
-        lags[partition] = Lag(offset, position, log_end, readable, blocked, max(log_end - max(position, watermark), 0))
+        unreplicated = max(log_end - max(position, watermark), 0)
+        lags[partition] = Lag(offset, position, start, log_end, readable, blocked, unreplicated)
     return lags
 
 
@@ -121,8 +123,13 @@ def _count_blocked(partition: TopicPartition, offset: int, end: int, ongoing: se
     return count + sum(size for producer_id, size in undecided.items() if producer_id not in ongoing)
 
 
-def explanations(lags: Mapping[TopicPartition, Lag], *, is_share: bool) -> list[str]:
-    """Return the reasons, other than a slow consumer, why these lags may never reach zero."""
+def explanations(
+    lags: Mapping[TopicPartition, Lag], received: Collection[TopicPartition], *, is_share: bool
+) -> list[str]:
+    """Return the reasons, other than a slow consumer, why these lags may never reach zero.
+
+    `received` has the partitions from which the group is known to have got records that it has not committed.
+    """
     behind = {partition: lag for partition, lag in lags.items() if lag.total}
     no_offset = (
         "there is no committed offset in {}, so all records there count. If the consumer "
@@ -133,10 +140,17 @@ def explanations(lags: Mapping[TopicPartition, Lag], *, is_share: bool) -> list[
             "there is no stored start offset in {}, so all records there count. A share group skips earlier records "
             "unless its share.auto.offset.reset is earliest"
         )
+    not_committed = (
+        "the group has fetched records of {}, but has not committed them. If it commits at intervals, wait longer or "
+        "lower the interval: the default is 5 s for auto.commit.interval.ms, and 30 s for Streams' commit.interval.ms"
+    )
+    if is_share:
+        not_committed = "the group has fetched records of {}, but has not accepted or rejected all of them"
     offset_name = "start offset" if is_share else "committed offset"
     reasons = {
         "an open transaction holds back records in {}": [partition for partition, lag in behind.items() if lag.blocked],
-        no_offset: [partition for partition, lag in behind.items() if lag.offset is None],
+        no_offset: [partition for partition, lag in behind.items() if lag.offset is None and partition not in received],
+        not_committed: [partition for partition in behind if partition in received],
         f"the {offset_name} is beyond the end of {{}}, so all records there count": [
             partition for partition, lag in behind.items() if lag.offset is not None and lag.offset > lag.log_end
         ],

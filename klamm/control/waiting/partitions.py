@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from klamm.client.offsets import log_ranges
 from klamm.client.operation import FindLeaders, Operation
 from klamm.client.routing import NoSuchPartition, partitions_of
-from klamm.client.topics import list_topics
 from klamm.control.call import ControlCall
 from klamm.control.errors import NotYet
 from klamm.control.node_context import NodeContext
@@ -41,5 +41,7 @@ def awaited_partitions(context: NodeContext, topic: str, index: int | None = Non
         raise NotYet(error.message) from None
 
 
-def topic_names(context: NodeContext) -> Work[list[str]]:
-    return [topic.name for topic in (yield from context.run(list_topics()))]
+def partitions_with_records(context: NodeContext, topics: list[str]) -> Work[dict[TopicPartition, int]]:
+    """Return the partitions of these topics whose log is not empty, each with its first offset."""
+    ranges = yield from context.run(log_ranges((yield from _known_partitions(context, topics))))
+    return {partition: start for partition, (start, end) in ranges.items() if start < end}

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import Counter
-from collections.abc import Awaitable, Iterable
+from collections.abc import Awaitable, Collection, Iterable
 from typing import Final
 
 from klamm.client import groups, offsets
@@ -28,7 +28,7 @@ from klamm.control.tracking.consumers import former_topics, has_looked_up_end
 from klamm.control.tracking.fetches import fetched_since, watch_fetches
 from klamm.control.tracking.member_tracker import tracker_of
 from klamm.control.waiting.lag import Lag, explanations, lags_of
-from klamm.control.waiting.partitions import awaited_partitions, partitions_anywhere, topic_names
+from klamm.control.waiting.partitions import awaited_partitions, partitions_anywhere
 from klamm.control.waiting.record_counts import check_max_records, wait_for_records
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -41,6 +41,7 @@ _KINDS: Final = (
     "group [members] [topic] [disconnected_ok] [missing_ok], group lag [topic [partition]], "
     "topic [partition] [records] [max_records [during]], in_sync [topic], fault [hits]"
 )
+_OF_RECORDS: Final = {"topic", "partition", "records"}
 _COUNTED_MAX: Final = 10_000
 """The number of records beyond the allowed lag after which a wait stops counting in a partition."""
 
@@ -75,9 +76,9 @@ async def wait(
     if group is not None and lag is not None and given <= {"group", "lag", "topic", "partition"}:
         await catch_up_with_group(call, group, topic, partition)
         return await _wait_for_lag(call, group, lag, topic, partition)
-    if topic is not None and given <= {"topic", "partition", "records", "max_records"}:
-        if max_records is not None:
-            return await check_max_records(call, topic, partition, records or 0, max_records)
+    if topic is not None and max_records is not None and given <= {*_OF_RECORDS, "max_records", "during"}:
+        return await check_max_records(call, topic, partition, records or 0, max_records, during)
+    if topic is not None and given <= _OF_RECORDS:
         await catch_up(call, scopes.of_topic(topic, partition))
         state = await wait_for_records(call, topic, partition, 1 if records is None else records)
         if records == 0 and state["records"]:
@@ -97,7 +98,7 @@ async def wait(
     )
 
 
-async def _existing(attempt: Awaitable[results.GroupLag]) -> results.GroupLag:
+async def _existing(attempt: Awaitable[_CaughtUp]) -> _CaughtUp:
     """Await `attempt`, and turn GROUP_ID_NOT_FOUND into NotYet, because the group may be created during the wait."""
     try:
         return await attempt
@@ -147,7 +148,9 @@ async def _wait_until_stable(
 
     async def attempt() -> results.GroupState:
         try:
-            stable = await on_coordinator(call, group_id, _stable, count, topic, disconnected_ok)
+            stable = await on_coordinator(
+                call, group_id, _stable, count, topic, disconnected_ok, sorted(call.cluster.disturbed)
+            )
         except KafkaError as error:
             if error.code != errors.GROUP_ID_NOT_FOUND:
                 raise
@@ -253,7 +256,12 @@ def _shared(context: NodeContext, group_id: str) -> Work[list[TopicPartition]]:
 
 
 def _stable(
-    context: NodeContext, group_id: str, count: int | None, topic: str | None, disconnected_ok: bool
+    context: NodeContext,
+    group_id: str,
+    count: int | None,
+    topic: str | None,
+    disconnected_ok: bool,
+    disturbed_ids: list[int],
 ) -> Work[_Stable]:
     kind = yield from _group_type(context, group_id)
     described = yield from context.run(groups.describe_group(group_id, [kind]))
@@ -282,6 +290,9 @@ def _stable(
             "If its process was killed, call expel, or the group waits until its session times out. "
             "To count it anyway, pass disconnected_ok, or in Java call awaitMembersEvenIfDisconnected"
         )
+        if disturbed_ids:
+            nodes = ", ".join(map(str, disturbed_ids))
+            way_out = f"It may still be waiting for node {nodes}, which the test has paused or isolated. {way_out}"
         raise NotYet(f"member {maybe_dead[0]} of group {group_id} is not connected. {way_out}", state)
     try:
         _check_assigned(context, described)
@@ -391,45 +402,57 @@ async def catch_up_with_group(call: ControlCall, group_id: str, topic: str | Non
     await catch_up(call, scopes.of_coordinator(group_id), records)
 
 
+class _CaughtUp(NamedTuple):
+    """A group whose lag is small enough. `advanced` has its offsets that lie beyond the start of their logs."""
+
+    state: results.GroupLag
+    is_share: bool
+    advanced: dict[TopicPartition, int]
+
+
 async def _wait_for_lag(
     call: ControlCall, group_id: str, allowed: int, topic: str | None, partition: int | None
 ) -> results.GroupLag:
-    def attempt() -> Awaitable[results.GroupLag]:
-        return _existing(_check_lag(call, group_id, allowed, topic, partition))
+    def attempt(received: Collection[TopicPartition] = ()) -> Awaitable[_CaughtUp]:
+        return _existing(_check_lag(call, group_id, allowed, topic, partition, received))
 
     try:
-        state = await call.retry(attempt)
+        caught_up = await call.retry(attempt)
     except TimeoutError:
-        if topic is not None:
+        from klamm.control.waiting.lag_doubts import lag_of_assigned, uncommitted_partitions
+
+        async def state() -> results.GroupLag:
+            return (await attempt()).state
+
+        # After the deadline, each `retry` makes one more attempt.
+        if topic is None:
+            with contextlib.suppress(TimeoutError):
+                return await call.retry(lambda: lag_of_assigned(call, state(), allowed))
+        if not call.timeout_s or not (received := await uncommitted_partitions(call)):
             raise
-        from klamm.control.waiting.lag_doubts import lag_of_assigned
+        caught_up = await call.retry(lambda: attempt(received))  # for a better message
+    if not caught_up.state["lag"] and await _may_not_have_read(call, caught_up):
+        from klamm.control.waiting.lag_doubts import warn_if_nothing_was_read
 
-        return await call.retry(lambda: lag_of_assigned(call, attempt(), allowed))  # this makes one more attempt
-    with contextlib.suppress(KafkaError):  # a broker is stopping
-        await _warn_if_nothing_was_read(call, state)
-    return state
+        await warn_if_nothing_was_read(call, caught_up.state, caught_up.advanced, topic, is_share=caught_up.is_share)
+    return caught_up.state
 
 
-async def _warn_if_nothing_was_read(call: ControlCall, state: results.GroupLag) -> None:
-    """Warn if a group has no lag only because it has a mistyped, empty topic, or has skipped all records."""
-    if committed := {(row["topic"], row["partition"]) for row in state["partitions"] if row["offset"]}:
-        if any(await call.cluster.run_on_running_brokers(has_looked_up_end, committed)):
-            from klamm.control.waiting.lag_doubts import warn_if_skipped
-
-            # A share consumer neither looks up the end nor sends Fetch requests, so that lookup was another client's.
-            if await on_coordinator(call, state["group"], _group_type) != groups.SHARE:
-                await warn_if_skipped(call, state)
-    elif not state["lag"]:
-        own = {row["topic"] for row in state["partitions"]}
-        others = set(await call.run_on_any_broker(topic_names)) - own
-        for name in sorted(own):
-            if meant := misspelling_of(name, others):
-                call.warnings.append(f"wait: group {state['group']} reads the empty topic {name}, and not {meant}")
+async def _may_not_have_read(call: ControlCall, caught_up: _CaughtUp) -> bool:
+    """Return False if a group's offsets prove that it has read a record, which saves decoding the request log."""
+    if caught_up.is_share or not caught_up.advanced:  # the broker chooses a share group's start offset by itself
+        return True
+    return any(await call.cluster.run_on_running_brokers(has_looked_up_end, set(caught_up.advanced)))
 
 
 async def _check_lag(
-    call: ControlCall, group_id: str, allowed: int, topic: str | None, partition: int | None
-) -> results.GroupLag:
+    call: ControlCall,
+    group_id: str,
+    allowed: int,
+    topic: str | None,
+    partition: int | None,
+    received: Collection[TopicPartition],
+) -> _CaughtUp:
     if topic is None and is_earlier("lag"):
         partitions = await on_coordinator(call, group_id, _partitions_in_use)
     else:
@@ -439,7 +462,7 @@ async def _check_lag(
             partitions = {(name, index) for name, index in partitions if index == partition}
             if not partitions:
                 raise NotYet(f"topic {topic} has no partition {partition}")
-        return await on_coordinator(call, group_id, _lag, allowed, partitions)
+        return await on_coordinator(call, group_id, _lag, allowed, partitions, received)
     await on_coordinator(call, group_id, _partitions_in_use)  # report a missing group rather than a missing topic
     lack = f"group {group_id} has neither offsets nor a subscription to a topic that exists"
     raise NotYet(lack if topic is None else f"topic {topic} does not exist")
@@ -467,7 +490,13 @@ def group_lags(
     return (yield from context.run(lags_of(sorted(partitions), committed, finished, limit)))
 
 
-def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[TopicPartition]) -> Work[results.GroupLag]:
+def _lag(
+    context: NodeContext,
+    group_id: str,
+    allowed: int,
+    partitions: set[TopicPartition],
+    received: Collection[TopicPartition],
+) -> Work[_CaughtUp]:
     lags = yield from group_lags(context, group_id, partitions, allowed + _COUNTED_MAX)
     rows: list[results.PartitionLag] = [
         {"topic": topic, "partition": index, "offset": lag.offset, "lag": lag.total}
@@ -475,11 +504,14 @@ def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[Topi
     ]
     total = sum(lag.total for lag in lags.values())
     state: results.GroupLag = {"group": group_id, "lag": total, "partitions": rows}
+    kind = yield from _group_type(context, group_id)
+    is_share = kind == groups.SHARE
     if total > allowed:
         behind = partition_names(partition for partition, lag in lags.items() if lag.total)
-        kind = yield from _group_type(context, group_id)
-        is_share = kind == groups.SHARE
-        reasons = [f"group {group_id} has a lag of {total}, in {behind}", *explanations(lags, is_share=is_share)]
+        reasons = [
+            f"group {group_id} has a lag of {total}, in {behind}",
+            *explanations(lags, received, is_share=is_share),
+        ]
         committing = {name for (name, _), lag in lags.items() if lag.offset is not None}
         if committing and not any(lag.total for (name, _), lag in lags.items() if name in committing):
             where = "wherever it has an offset" if is_share else "wherever it commits"
@@ -488,4 +520,5 @@ def _lag(context: NodeContext, group_id: str, allowed: int, partitions: set[Topi
             if not (yield from context.run(groups.describe_group(group_id, [kind]))).members:
                 reasons[0] = f"with no members, {reasons[0]}"
         raise NotYet("; ".join(reasons), state)
-    return state
+    advanced = {key: lag.offset for key, lag in lags.items() if lag.offset is not None and lag.offset > lag.log_start}
+    return _CaughtUp(state, is_share, advanced)

@@ -1,0 +1,269 @@
+"""A check for absence can be held, and is repeated at the test's end."""
+
+import json
+import subprocess
+import sys
+import threading
+import time
+import warnings
+from contextlib import contextmanager
+from urllib.request import urlopen
+
+import pytest
+
+from compat.harness.waiting import wait_until
+from klamm.control.names import are_nearly_identical
+from klamm.testing import Cluster, ControlError, KlammWarning
+from tests.control.members import member, produce, producer_of
+
+EARLY = "returned too early"
+
+
+@pytest.fixture(scope="module")
+def shared():
+    with Cluster(topics=["orders", "orders-dlq:2"], control=True) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(shared):
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", KlammWarning)
+        shared.reset()
+    return shared
+
+
+@contextmanager
+def shown():
+    """Yield a list that gets the texts of the block's warnings."""
+    texts = []
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always", KlammWarning)
+        yield texts
+    texts += [str(each.message) for each in caught]
+
+
+def deliver(cluster, topic="orders-dlq", value="tea", age_ms=1000, partition=0):
+    """Write a record that an application has made some time ago."""
+    with producer_of(cluster) as producer:
+        producer.produce(topic, value, partition=partition, timestamp=time.time_ns() // 10**6 - age_ms)
+
+
+def test_a_held_check_fails_on_a_later_record(cluster):
+    writer = threading.Timer(0.1, produce, [cluster, "created-later", "tea"])
+    writer.start()
+    with pytest.raises(ControlError, match="max_records is 0, but topic created-later has 1"):
+        cluster.wait(topic="created-later", max_records=0, during="60s", timeout=0)
+    writer.join()
+
+
+def test_a_held_check_lasts_beyond_its_timeout(cluster):
+    cluster.produce("orders", "tea")
+    began = time.monotonic()
+    assert cluster.wait(topic="orders", records=1, max_records=1, during="2.2s", timeout=0)["records"] == 1
+    assert time.monotonic() - began >= 2.2
+
+
+@pytest.mark.parametrize("arguments", [{"topic": "orders"}, {"group": "g", "lag": 0}, {"max_records": 0}], ids=str)
+def test_during_is_not_ignored(cluster, arguments):
+    with pytest.raises(ControlError, match=r"max_records \[during\]"):
+        cluster.control("wait", **arguments, during=1)
+
+
+@pytest.mark.parametrize("ending", ["recheck", "reset", "restore"])
+def test_a_record_from_before_the_check_gets_a_hint(ending):
+    with Cluster(topics=["orders-dlq"]) as cluster:
+        arguments = {"id": cluster.snapshot()["id"]} if ending == "restore" else {}
+        cluster.wait(topic="orders-dlq", max_records=0)
+        deliver(cluster)
+        with shown() as texts:
+            cluster.control(ending, **arguments)
+            assert cluster.recheck() == {"checks": 0, "too_early": 0}
+    assert len(texts) == 1 and EARLY in texts[0] and "offset 0 in orders-dlq-0 has the value b'tea'" in texts[0]
+
+
+@pytest.mark.parametrize(
+    ("check", "late", "too_early"),
+    [
+        ({"max_records": 2}, [{}], 0),
+        ({"max_records": 2}, [{}, {"partition": 1}], 1),
+        ({"max_records": 1}, [{"age_ms": -1}], 0),
+        ({"max_records": 1, "partition": 0}, [{"partition": 1}], 0),
+        ({"max_records": 0, "partition": 1}, [{"partition": 1}], 1),
+        ({"where": {"value": "milk"}, "count": 0}, [{}], 0),
+        ({"where": {"value": "milk"}, "count": 0}, [{}, {"value": "milk"}], 1),
+        ({"partition": 1}, [{"partition": 1}], 1),
+    ],
+    ids=str,
+)
+def test_only_records_that_would_have_failed_the_check_count(cluster, check, late, too_early):
+    cluster.produce("orders-dlq", "rice", partition=0)
+    cluster.control("wait" if "max_records" in check else "records", topic="orders-dlq", **check)
+    for each in late:
+        deliver(cluster, **each)
+    with shown() as texts:
+        assert cluster.recheck("orders") == {"checks": 0, "too_early": 0}
+        assert cluster.recheck("orders-dlq") == {"checks": 1, "too_early": too_early}
+    assert len(texts) == too_early
+
+
+def read_with_a_consumer(cluster):
+    with member(cluster, topic="orders-dlq") as reader:
+        wait_until(lambda: reader.values)
+
+
+@pytest.mark.parametrize(
+    "action",
+    [
+        lambda cluster: cluster.produce("orders", "poison"),
+        lambda cluster: cluster.records("orders-dlq", count=1),
+        lambda cluster: cluster.records("orders-dlq", where=lambda record: True),
+        lambda cluster: cluster.wait(topic="orders-dlq"),
+        lambda cluster: cluster.delete_topic("orders-dlq"),
+        read_with_a_consumer,
+    ],
+)
+def test_a_test_that_goes_on_gets_no_hint(cluster, action):
+    cluster.wait(topic="orders-dlq", max_records=0)
+    deliver(cluster)
+    action(cluster)
+    deliver(cluster)
+    assert cluster.recheck()["too_early"] == 0
+
+
+def test_a_consumer_that_has_read_only_earlier_records_hides_nothing(cluster):
+    cluster.produce("orders-dlq", "rice", partition=0)
+    read_with_a_consumer(cluster)
+    cluster.wait(topic="orders-dlq", max_records=1)
+    deliver(cluster)
+    with pytest.warns(KlammWarning, match=EARLY):
+        cluster.recheck()
+
+
+@pytest.mark.parametrize(("written", "text"), [("bills-dlq", EARLY), ("bills.DLT", "did you mean bills.DLT")])
+def test_a_topic_that_is_created_after_the_check(cluster, written, text):
+    cluster.wait(topic="bills-dlq", max_records=0)
+    deliver(cluster, written)
+    with pytest.warns(KlammWarning, match=text):
+        cluster.recheck()
+
+
+def test_a_hint_reaches_other_languages(cluster):
+    urlopen(f"{cluster.control_url}/control/wait", b'{"topic": "orders-dlq", "max_records": 0}').close()
+    deliver(cluster)
+    with urlopen(f"{cluster.control_url}/control/recheck", b"{}") as response:
+        assert EARLY in json.loads(response.headers["Klamm-Warnings"])[0]
+
+
+@pytest.mark.parametrize("failure", ["kill", "pause"])
+def test_a_check_that_cannot_be_repeated_is_not_counted(failure):
+    with Cluster(topics=["orders"]) as cluster:
+        cluster.wait(topic="orders", max_records=0)
+        cluster.node(1, failure)
+        assert cluster.recheck(timeout=0) == {"checks": 0, "too_early": 0}
+
+
+# -- names --
+
+
+@pytest.mark.parametrize(
+    ("name", "other", "is_same"),
+    [
+        ("orders-dlq", "orders.DLT", True), ("orders-dlq", "dead-orders", True), ("shipping", "shiping", True),
+        ("ordersDlq", "orders_dead_letter_queue", True), ("shop.invoices", "shop.invoises", True),
+        ("orders-dlq", "orders", False), ("orders-dlq", "refunds-dlt", False), ("orders-v1", "orders-v2", False),
+        ("orders.created", "orders.rejected", False), ("stock-reserved", "stock-released", False),
+        ("payments-input", "payments-output", False), ("orders-valid", "orders-invalid", False),
+        ("users.created", "users.updated", False), ("sms-inbound", "sms-outbound", False),
+        ("shop.uk", "shop.us", False),
+    ],
+)  # fmt: skip
+def test_nearly_identical_names(name, other, is_same):
+    assert are_nearly_identical(name, other) == are_nearly_identical(other, name) == is_same
+
+
+def test_a_similar_topic_matters_only_if_it_has_records_and_the_name_does_not_exist(cluster):
+    with shown() as texts:
+        cluster.wait(topic="orders-dlt", max_records=0)
+        produce(cluster, "orders-dlq", "tea")
+        cluster.create_topic("orders.dlq2")
+        cluster.create_topic("orders-dead")
+        cluster.wait(topic="orders-dead", max_records=0)
+        assert cluster.requests("Produce", topic="orders-dead") == []
+    assert texts == []
+    with pytest.warns(KlammWarning, match="did you mean orders-dlq, which has records"):
+        cluster.wait(topic="orders-dlt", max_records=0)
+
+
+# -- the end of a test, and the option that makes hints fail --
+
+PROJECT = """
+import time, pytest
+from confluent_kafka import Producer
+from klamm.testing import Cluster, KlammWarning
+
+def application(config, queued):
+    with Producer(config | {"linger.ms": 100_000}) as producer:
+        producer.produce("orders-dlq", "tea", timestamp=time.time_ns() // 10**6 - 1000)
+        queued.append(True)
+        while True:
+            time.sleep(0.01)
+
+def check(cluster):
+    cluster.run(application, cluster.client_config, queued := [])
+    while not queued:
+        time.sleep(0.01)
+    cluster.wait(topic="orders-dlq", max_records=0)
+
+def test_own(klamm_cluster):
+    check(klamm_cluster)
+
+def test_shared(klamm_session_cluster):
+    check(klamm_session_cluster)
+
+def test_block():
+    with Cluster() as cluster:
+        check(cluster)
+
+def test_expected():
+    with pytest.warns(KlammWarning, match="too early"), Cluster() as cluster:
+        check(cluster)
+
+@pytest.mark.filterwarnings("ignore:.*too early")
+def test_ignored(klamm_cluster):
+    check(klamm_cluster)
+"""
+
+
+@pytest.mark.parametrize(
+    ("option", "summary"),
+    [
+        ("-Werror::klamm.testing.KlammWarning", "5 passed, 3 warnings"),
+        ("--klamm-fail-on-warnings", "1 failed, 4 passed, 2 errors"),
+    ],
+)
+def test_the_end_of_a_pytest_test(tmp_path, monkeypatch, option, summary):
+    monkeypatch.delenv("KLAMM_FAIL_ON_WARNINGS", raising=False)
+    (tmp_path / "test_it.py").write_text(PROJECT)
+    command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "klamm.testing.plugin", option]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
+    assert f"= {summary} in " in done.stdout and EARLY in done.stdout, done.stdout
+
+
+def test_the_variable_makes_a_hint_fail_but_never_hides_an_error(monkeypatch):
+    def run(error):
+        with Cluster() as cluster:
+            cluster.wait(topic="orders-dlq", max_records=0)
+            deliver(cluster)
+            if error:
+                raise error
+
+    monkeypatch.setenv("KLAMM_FAIL_ON_WARNINGS", "TRUE")
+    with pytest.raises(KlammWarning, match=EARLY):
+        run(None)
+    with warnings.catch_warnings(record=True) as caught, pytest.raises(ZeroDivisionError):
+        run(ZeroDivisionError())
+    assert EARLY in str(caught[0].message)
+    monkeypatch.setenv("KLAMM_FAIL_ON_WARNINGS", "error")
+    with pytest.raises(ValueError, match="KLAMM_FAIL_ON_WARNINGS must be 1, true, 0 or false"):
+        Cluster()
