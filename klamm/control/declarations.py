@@ -461,7 +461,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("waiting.absence", "topic")
+    @control("topic_data.absence", "topic")
     def recheck(self, topic: str | None = None, *, timeout: Duration | None = None) -> results.Rechecked:
         """Repeat the checks for absence, and warn if one has returned too early.
 

@@ -13,8 +13,9 @@ from klamm.client.reading import Reader
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
 from klamm.control.rollback.baseline import Baseline
-from klamm.control.topic_data.positions import SoughtGroups, group_offsets
+from klamm.control.topic_data.positions import group_offsets
 from klamm.control.topic_data.topics import CreatedTopics, is_automatic
+from klamm.control.tracking.ledger import Ledger
 from klamm.control.tracking.timeline import Timeline
 from klamm.control.waiting.counting import count_records
 from klamm.kproto.errors import KafkaError
@@ -123,7 +124,7 @@ class Overview:
                     group, await group_offsets(call, group.group_id, None, _COUNTED_MAX)
                 )
         shared = {group_id for group_id, facts in self.groups.items() if facts.group.type == groups.SHARE}
-        if unmoved := sorted(shared - call.cluster.singleton(SoughtGroups).ids):
+        if unmoved := sorted(shared - call.cluster.singleton(Ledger).sought_groups):
             self.share_groups_at_latest = await call.run_on_any_broker(_starting_at_latest, unmoved)
         self.group_ids = group_ids
 

@@ -28,20 +28,6 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 
-class SoughtGroups:
-    """The ids of the groups that `seek` has moved since the last reset."""
-
-    def __init__(self) -> None:
-        self.ids: set[str] = set()
-
-    def add(self, call: ControlCall, group_id: str) -> None:
-        call.cluster.on_reset["sought groups"] = self._forget
-        self.ids.add(group_id)
-
-    async def _forget(self, call: ControlCall) -> None:
-        self.ids.clear()
-
-
 async def offsets(call: ControlCall, *, group: str, topic: str | None) -> results.GroupOffsets:
     await catch_up_with_group(call, group, topic)
     if topic is not None:
@@ -68,7 +54,6 @@ async def seek(
     entries = call.cluster.singleton(Timeline).entries
     if not is_unloaded and any(each.control == "expel" and each.group == group for each in entries):
         call.warnings.append(f"seek: Kafka keeps the old offsets of {group} while an expelled consumer is connected")
-    call.cluster.singleton(SoughtGroups).add(call, group)
     return await call.retry(lambda: group_offsets(call, group, topic))
 
 

@@ -1,6 +1,6 @@
 """What a test has written, read and checked with controls since the last reset.
 
-`waiting/absence.py` and `waiting/lag_doubts.py` compare these facts with what the clients have done.
+`topic_data/absence.py` and `waiting/lag_doubts.py` compare these facts with what the clients have done.
 """
 
 from __future__ import annotations
@@ -47,6 +47,8 @@ class Ledger:
         """The offset after the last record that a control has returned or counted, in each partition."""
         self.reading_groups: set[str] = set()
         """The groups that are known to have received a record."""
+        self.sought_groups: set[str] = set()
+        """The groups that `seek` has moved."""
         self._checks: dict[object, AbsenceCheck] = {}
 
     def add_check(self, check: AbsenceCheck) -> None:
@@ -77,11 +79,13 @@ class Ledger:
         if name == "produce" and arguments["transaction"] in (None, "committed"):
             for row in result["records"]:
                 self.inputs.setdefault((result["topic"], row["partition"]), row["offset"])
+        elif name == "seek":
+            self.sought_groups.add(arguments["group"])
         elif name in ("delete_topic", "delete_records"):  # the test no longer expects anyone to read these records
             self.take_checks(arguments["topic"])
             for offsets in self.inputs, self.read_to:
                 for key in [(topic, index) for topic, index in offsets if topic == arguments["topic"]]:
                     del offsets[key]
         elif name in ("reset", "restore"):
-            for facts in self.inputs, self.read_to, self.reading_groups, self._checks:
+            for facts in self.inputs, self.read_to, self.reading_groups, self.sought_groups, self._checks:
                 facts.clear()

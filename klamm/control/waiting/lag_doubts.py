@@ -12,7 +12,6 @@ from klamm.control.errors import ControlError, NotYet
 from klamm.control.existence import topic_names
 from klamm.control.names import are_nearly_identical, partition_names
 from klamm.control.requests.deliveries import FETCHES, GROUP_REQUESTS, deliveries_of, logged, to_group
-from klamm.control.topic_data.positions import SoughtGroups
 from klamm.control.tracking.consumers import former_topics
 from klamm.control.tracking.ledger import Ledger
 from klamm.control.waiting.partitions import partitions_with_records
@@ -119,7 +118,7 @@ async def warn_if_nothing_was_read(
     if group_id in ledger.reading_groups:
         return
     own_topics = {row["topic"] for row in state["partitions"]}
-    is_sought = group_id in call.cluster.singleton(SoughtGroups).ids
+    is_sought = group_id in ledger.sought_groups
     inputs = {
         (name, index): offset
         for (name, index), offset in ledger.inputs.items()
