@@ -16,7 +16,7 @@ from klamm.cli.http_access import kafka_authorization, parse_url, send
 from klamm.control.arguments import duration_ms
 from klamm.control.command_line import parse_arguments
 from klamm.control.declarations import CONTROLS
-from klamm.control.dispatch import TIMEOUT_S, describe
+from klamm.control.dispatch import default_timeout_s, describe
 from klamm.control.errors import BAD_ARGUMENT, WARNINGS_HEADER, ControlError
 from klamm.control.node_context import CLIENT_ID
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -134,7 +134,7 @@ def _post(url: str, settings: Mapping[str, str], name: str, arguments: Mapping[s
         is_https=address.is_https or (tls is not None and not secret), path=secret[0] if secret else ""
     )
     authorization = kafka_authorization(settings)
-    timeout_s = duration_ms("timeout", arguments.get("timeout", TIMEOUT_S)) / 1000 + _RESPONSE_S
+    timeout_s = duration_ms("timeout", arguments.get("timeout", default_timeout_s(name))) / 1000 + _RESPONSE_S
     target, request = f"/control/{quote(name)}", json_bytes(write_exact(arguments))
     try:
         status, body, headers = send(address, tls, timeout_s, "POST", target, request, authorization)

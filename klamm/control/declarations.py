@@ -162,8 +162,9 @@ def control(
 class Controls(ABC, Generic[FaultHandle]):
     """The controls of a cluster. Each returns when its effect holds on all running nodes.
 
-    Every control takes a `timeout`, which is 10 seconds if it is None. A control that fails raises `ControlError`. If
-    it times out, that error is also a `TimeoutError`, and its message says what the control was waiting for.
+    Every control takes a `timeout`, which is 10 seconds unless its method has another default. A control that fails
+    raises `ControlError`. If it times out, that error is also a `TimeoutError`, and its message says what the control
+    was waiting for.
 
     A control that succeeds, but may not have checked what the test means, warns with `KlammWarning`. Over HTTP, the
     response then has the header `Klamm-Warnings` with a JSON array of strings, which a client should print.

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import importlib
+import inspect
 from collections.abc import Awaitable, Callable, Mapping
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from klamm.control.arguments import checked_arguments, doubts_about_times, duration_ms
@@ -35,6 +36,13 @@ def function_of(name: str) -> Implementation:
     return function
 
 
+@cache
+def default_timeout_s(name: str, slowness: int = 1) -> float:
+    """Return the timeout of a control whose caller has given none: the usual one, or a longer declared one."""
+    declared_s: float | None = inspect.signature(CONTROLS[name].method).parameters["timeout"].default
+    return max(declared_s or 0, TIMEOUT_S * slowness)
+
+
 def describe(name: str) -> dict[str, Any]:
     """Return a control's summary and argument names, for `GET /control` and `klamm control NAME --help`."""
     names = [each.name for each in CONTROLS[name].parameters]
@@ -56,7 +64,7 @@ async def run_control(
     """
     function = cluster.offered(name, variant or function_of(name))
     given = {key: value for key, value in arguments.items() if value is not None}
-    timeout_s = duration_ms("timeout", given.pop("timeout", TIMEOUT_S * cluster.slowness)) / 1000
+    timeout_s = duration_ms("timeout", given.pop("timeout", default_timeout_s(name, cluster.slowness))) / 1000
     if (expected := given.pop("cluster_id", cluster.cluster_id)) != cluster.cluster_id:
         raise ControlError(
             CONFLICT, f"{name} is for the cluster {expected}, but this is the cluster {cluster.cluster_id}"
