@@ -319,7 +319,7 @@ def register_broker(cluster, node_id):
         record = RegisterBrokerRecord(broker_id=node_id, broker_epoch=1, fenced=True, end_points=[], features=[])
         yield from waited(inside.broker.metadata.execute(lambda: Decision(None, [record])))
 
-    async def control(order, keep):
+    async def control(order, **_):
         await order.run_on_any_broker(work)
         await order.wait_for_metadata()
 
