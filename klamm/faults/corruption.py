@@ -68,15 +68,19 @@ class FetchedBatches:
         """Return the rules that match a partition with records."""
         return [Candidate(rule, None) for rule in rules if any(map(rule.matches_item, self.items))]
 
-    def corrupted(self, rule: Rule) -> bytes:
-        """Return the frame with one corrupt batch in each partition that the rule matches."""
+    def corrupted(self, rule: Rule) -> list[RecordBytes]:
+        """Return the frame with one corrupt batch in each partition that the rule matches.
+
+        The first chunk is the header. Records are chunks of their own, so that the request log can shorten them.
+        """
         for item, partition, position in self._targets:
             if rule.matches_item(item):
-                partition.records = bytearray(partition.records)
-                partition.records[position + CRC_AT] ^= 0xFF
+                records = bytearray(partition.records)
+                records[position + CRC_AT] ^= 0xFF
+                partition.records = bytes(records)
         parts: list[RecordBytes] = [self._header]
         self._response.encode_to(parts, self._version)
-        return b"".join(parts)
+        return [part for part in parts if part]
 
 
 def _batches(partition: Any) -> Iterator[tuple[int, BatchHeader]]:

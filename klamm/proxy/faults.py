@@ -122,7 +122,7 @@ class Faults:
         if not (applied := decide(batches.candidates(corrupting), describe)):
             return frame
         exchange.fault = applied[0].rule.name
-        return batches.corrupted(applied[0].rule)
+        return b"".join(batches.corrupted(applied[0].rule))
 
     def on_request(self, exchange: Exchange) -> RequestAction:
         """Decide whether the exchange's rule forwards, answers or drops the request, or closes the connection."""

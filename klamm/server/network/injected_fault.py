@@ -309,8 +309,9 @@ class BrokerFaults:
         applied = (yield from waited(self.decide(candidates, lambda: text))) if candidates else []
         if not applied:
             return chunks
-        frame = batches.corrupted(applied[0].rule)
-        return [len(frame).to_bytes(_SIZE_BYTES), frame]
+        header, *body = batches.corrupted(applied[0].rule)
+        # The request log finds a response's correlation id in its first chunk.
+        return [(len(header) + sum(map(len, body))).to_bytes(_SIZE_BYTES) + header, *body]
 
     def registry_rule_for(self, method: str, path: str) -> Work[Rule | None]:
         """Count a request to the Schema Registry, and return the rule that applies to it, if any."""
