@@ -100,6 +100,8 @@ class Lifetime:
     def __init__(self, began_ms: int) -> None:
         self.began_ms = began_ms
         self.fixture_began_ms: int | None = None
+        self.is_needed_by_fixture = False
+        """Whether that fixture's teardown has not begun yet, so that further tests may rely on the failure."""
 
 
 class Disturbance:
@@ -166,6 +168,10 @@ class ControlledCluster:
         """The nodes that a control has stopped or killed. Each future resolves when its node is running again."""
         self.disturbed: dict[int, Disturbance] = {}
         """The nodes that are paused or isolated. An entry stays while its node is down, until the node restarts."""
+        self.returned: set[int] = set()
+        """The nodes that have come back from a failure, and whose replicas may still be catching up."""
+        self.cancel_starts: Callable[[], Awaitable[None]] | None = None
+        """Kills the nodes that are still starting after their control has timed out. Call it before a shutdown."""
         self.unsaved_ms = 0
         """When a node was last stopped without `before_end` having saved what it had recorded."""
         self._start_locks = {node_id: asyncio.Lock() for node_id in self.nodes}
@@ -264,6 +270,7 @@ class ControlledCluster:
 
     async def forget_disturbance(self, node: ControlledNode) -> None:
         """Rely on a node again that has caught up after a pause or an isolation, or has restarted."""
+        self.returned.add(node.serving.node_id)
         if self.disturbed.pop(node.serving.node_id, None) is not None:
             await self.announce_disturbed()
 

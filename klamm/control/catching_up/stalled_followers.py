@@ -65,7 +65,7 @@ async def stalled_partitions(
     """Return the partitions whose high watermark cannot advance because of the `stalled` followers."""
     if not stalled:
         return set()
-    placements = await call.run_on_any_broker(_placements, set(partitions))
+    placements = await call.run_on_any_broker(placements_of, set(partitions))
     return {(each.topic, each.partition.index) for each in placements if _is_blocked(each, stalled)}
 
 
@@ -103,7 +103,7 @@ def _hit_followers(context: NodeContext) -> list[tuple[int, int]]:
     return [(rule.id, follower_id) for rule in faults.rules for follower_id in faults.hit_followers(rule)]
 
 
-def _placements(context: NodeContext, partitions: set[TopicPartition]) -> Work[list[_Placement]]:
+def placements_of(context: NodeContext, partitions: set[TopicPartition]) -> Work[list[_Placement]]:
     names = sorted({name for name, _ in partitions})
     settings = yield from context.run(configs.describe_configs(configs.TOPIC, names, keys=[_MIN_ISR]))
     placements = []

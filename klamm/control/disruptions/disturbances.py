@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 
 from klamm.control.call import Disturbance, end_disturbance, metadata_offset
 from klamm.control.disruptions.failover import announce_controller, fail_over
+from klamm.control.disruptions.successors import await_successors, hint_at_lost_leaders
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.tasks import spawn
@@ -30,6 +31,7 @@ UNDO_ACTIONS: Final = {"paused": "resume", "isolated": "rejoin"}
 async def disturb(call: ControlCall, node: ControlledNode, state: State, *, failover: bool) -> results.NodeState:
     """Pause or isolate a running node. With `failover`, have the other nodes take over at once."""
     cluster, node_id = call.cluster, node.serving.node_id
+    led = await await_successors(call, node_id) if node in cluster.available_brokers else set()
     if (earlier := cluster.state_of(node)) in UNDO_ACTIONS:
         raise ControlError(CONFLICT, f"node {node_id} is {earlier}: {UNDO_ACTIONS[earlier]} it first")
     is_alone = len(cluster.nodes) == 1 and not await call.run_on(node, _has_other_nodes)
@@ -41,6 +43,8 @@ async def disturb(call: ControlCall, node: ControlledNode, state: State, *, fail
     has_failed_over = False
     if failover and not is_alone:
         has_failed_over = await fail_over(call, node, disturbance)
+    if has_failed_over:
+        await hint_at_lost_leaders(call, node_id, led)
     return {"id": node_id, "is_running": True, "state": state, "has_failed_over": has_failed_over}
 
 
