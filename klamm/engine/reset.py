@@ -10,12 +10,15 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client import acls, configs, groups, quotas, topics, users
 from klamm.client.operation import FindCoordinators, Operation, Send, check
 from klamm.control.call import ControlCall
+from klamm.control.disruptions.nodes import end_outage_for_reset
+from klamm.control.disruptions.recovery import hint_at_shared_failures
 from klamm.control.errors import NotYet
 from klamm.control.rollback.baseline import restore_features
 from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.deletion_report import report_deletion
+from klamm.control.rollback.former_topics import describe_definitions
 from klamm.control.rollback.hold import hold_requests, released_at_exit
-from klamm.control.rollback.reset import held_for_members
+from klamm.control.rollback.reset import held_for_members, topics_to_create
 from klamm.control.rollback.transaction_fence import fenced_transactions
 from klamm.control.seed import Seed
 from klamm.control.topic_data.seeding import create_seed
@@ -99,6 +102,8 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None, keep_to
     deleted_topics: set[str] = set()
     aborted: set[str] = set()
     expelled: dict[str, list[str]] = {}
+    hint_at_shared_failures(call, "reset")
+    await end_outage_for_reset(call)
     async with released_at_exit(call), fenced_transactions(call) as transactions:
         await hold_requests(call, None)
         await fence_commits(call, ())  # the proxy checks a commit when it arrives, not when the pause ends
@@ -111,12 +116,13 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None, keep_to
         await _run(call, partial(_restore, baseline, keep or ()))
         await _run(call, partial(_abort_transactions, aborted))
         awaited = await call.retry(lambda: call.brokers[0].call(_awaited_topics, ()))
+        wanted = await topics_to_create(call, seed, await _run(call, describe_definitions), keeps_topics=keep_topics)
         await _run(call, partial(_delete_topics, deleted_topics))
         cluster.singleton(DeletedTopics).names.update(deleted_topics)
         await call.wait_for_metadata()
-        if seed.topics:
-            await create_seed(Seed(seed.topics), call)
-        if again := {name: count for name, count in awaited.items() if name not in {t.name for t in seed.topics}}:
+        if wanted:
+            await create_seed(Seed(wanted), call)
+        if again := {name: count for name, count in awaited.items() if name not in {t.name for t in wanted}}:
             await _run(call, partial(_create_topics, again))
             await call.wait_for_metadata()
         await _run(call, partial(_dissolve_groups, expelled))

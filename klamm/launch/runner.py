@@ -155,7 +155,7 @@ class Runner:
 
         Brokers stop before separate controllers, because a broker needs a controller to move its leaderships.
         """
-        await self._port.aclose()
+        await self._end_controls()
         async with self._resources:
             if self.controlled is not None:
                 await self.controlled.release_disturbed()
@@ -179,9 +179,14 @@ class Runner:
         return controllers if len(controllers) > 1 else []
 
     async def kill(self) -> None:
-        await self._port.aclose()
+        await self._end_controls()
         async with self._resources:
             await asyncio.gather(*(node.kill() for node in self.nodes))
+
+    async def _end_controls(self) -> None:
+        await self._port.aclose()
+        if self.controlled is not None and self.controlled.cancel_starts is not None:
+            await self.controlled.cancel_starts()
 
     def ready(self) -> dict[str, Any]:
         """Return the content of the ready file."""

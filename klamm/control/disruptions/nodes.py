@@ -11,6 +11,7 @@ from klamm.control import results
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.declarations import NodeAction
 from klamm.control.disruptions.disturbances import disturb, undo
+from klamm.control.disruptions.recovery import Outage
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import NodeContext, check_loaded
 from klamm.runtime.steps import Work
@@ -84,25 +85,44 @@ async def outage(call: ControlCall) -> results.ChangedNodes:
         raise ControlError(CONFLICT, "no node is running: end_outage starts them again")
     await call.cluster.singleton(NodeStarts).cancel()
     await call.cluster.kill_nodes(running)
+    call.cluster.singleton(Outage).begin(call.cluster, running)
     return {"nodes": [each.serving.node_id for each in running]}
 
 
 async def end_outage(call: ControlCall) -> results.ChangedNodes:
-    if not (stopped := [each for each in call.cluster.nodes.values() if not each.is_ready]):
+    unfinished = call.cluster.singleton(Outage).starting
+    if not (stopped := [each for each in call.cluster.nodes.values() if not each.is_ready or each in unfinished]):
         raise ControlError(CONFLICT, "all nodes are already running")
-    call.waits_for("the nodes do not serve yet")
-    await _start(call, stopped, "a node")
-    await call.retry(lambda: call.run_on_brokers(_check_leaders))
-    await call.retry(lambda: call.run_on_brokers(check_loaded))
+    await _start_together(call, stopped)
     return {"nodes": [each.serving.node_id for each in stopped]}
 
 
-async def _start(call: ControlCall, nodes: Sequence[ControlledNode], subject: str) -> None:
+async def end_outage_for_reset(call: ControlCall) -> None:
+    """Start the nodes that an outage has killed. A node that the test has stopped by itself stays stopped."""
+    if nodes := call.cluster.singleton(Outage).nodes_to_start(call.cluster):
+        await _start_together(call, nodes)
+
+
+async def _start_together(call: ControlCall, nodes: Sequence[ControlledNode]) -> None:
+    """Start nodes after an outage, and wait until they have loaded. After a timeout, they keep starting."""
+    cluster, state = call.cluster, call.cluster.singleton(Outage)
+    state.starting, cluster.cancel_starts = nodes, cluster.singleton(NodeStarts).cancel
+    call.waits_for("the nodes do not serve yet. They keep starting, and end_outage waits for them again")
+    await _start(call, nodes, "a node", outlasted=call.hard_limit)
+    state.starting = ()
+    if len(call.running) == len(cluster.nodes):  # a stopped node may have the only replica
+        await call.retry(lambda: call.run_on_brokers(_check_leaders))
+    await call.retry(lambda: call.run_on_brokers(check_loaded))
+
+
+async def _start(
+    call: ControlCall, nodes: Sequence[ControlledNode], subject: str, outlasted: asyncio.Timeout | None = None
+) -> None:
     starts = call.cluster.singleton(NodeStarts)
     for each in nodes:
         starts.begin(call.cluster, each)
     try:
-        await starts.finish(nodes)
+        await starts.finish(nodes, outlasted)
     except Exception as error:
         raise ControlError(CONFLICT, f"{subject} did not start: {error}") from None
 
@@ -132,15 +152,19 @@ class NodeStarts:
         if node not in self._tasks or self._tasks[node].done():
             self._tasks[node] = asyncio.ensure_future(cluster.start_node(node))
 
-    async def finish(self, nodes: Sequence[ControlledNode]) -> None:
-        """Wait until these starting nodes serve. If that fails or is cancelled, kill those that do not."""
-        await self._finish([self._tasks[each] for each in nodes])
+    async def finish(self, nodes: Sequence[ControlledNode], outlasted: asyncio.Timeout | None = None) -> None:
+        """Wait until these starting nodes serve. If that fails or is cancelled, kill those that do not.
 
-    async def _finish(self, tasks: Sequence[asyncio.Task[None]]) -> None:
+        If the cancellation comes from the timeout `outlasted`, the nodes keep starting.
+        """
+        await self._finish([self._tasks[each] for each in nodes], outlasted)
+
+    async def _finish(self, tasks: Sequence[asyncio.Task[None]], outlasted: asyncio.Timeout | None = None) -> None:
         try:
             await asyncio.gather(*map(_outcome, tasks))
         except BaseException:
-            await self._cancel(tasks)
+            if outlasted is None or not outlasted.expired():
+                await self._cancel(tasks)
             raise
 
     async def finish_with_quorum(self, cluster: ControlledCluster, node: ControlledNode) -> None:

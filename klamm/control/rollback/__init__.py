@@ -4,6 +4,7 @@ Both follow the same steps:
 
 - Open transactions get time to finish (`rollback/open_transactions.py`).
 - All client requests are held, which means that brokers pause them (`rollback/hold.py`).
+- Requests that are on their way to the controller finish (`rollback/pending_requests.py`), or end with their nodes.
 - The state is replaced, including what the nodes have only in memory (`rollback/node_memory.py`).
 - What connected clients remember is copied into the new state, such as sequence numbers (`rollback/sequences.py`) and
   schema ids (`rollback/schema_ids.py`).

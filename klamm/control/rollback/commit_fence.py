@@ -35,7 +35,7 @@ _EARLIER_MEMBERS_MAX: Final = 1000
 """How many members of earlier resets and restores are remembered, in addition to those of the latest one."""
 
 
-class _ExpelledMembers:
+class ExpelledMembers:
     """The members that a cluster's resets and restores have expelled, oldest first."""
 
     def __init__(self) -> None:
@@ -47,7 +47,7 @@ async def fence_commits(call: ControlCall, expelled: Collection[MemberKey]) -> N
 
     `expelled` has the members that the control expels. Client requests must be paused.
     """
-    known = call.cluster.singleton(_ExpelledMembers)
+    known = call.cluster.singleton(ExpelledMembers)
     known.members = list(dict.fromkeys([*known.members[-_EARLIER_MEMBERS_MAX:], *sorted(expelled)]))
     await call.cluster.repeat("commit fence", _fence_commits, frozenset(known.members))
 

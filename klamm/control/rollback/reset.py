@@ -8,7 +8,7 @@ coordinators.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from functools import partial
 from typing import Final
 
@@ -17,20 +17,23 @@ from klamm.control import results
 from klamm.control.call import ControlCall
 from klamm.control.declarations import KeptKind
 from klamm.control.disruptions.groups import commit, group_of, groups_with_unaware_members, remove_members
-from klamm.control.disruptions.recovery import recover
+from klamm.control.disruptions.nodes import end_outage_for_reset
+from klamm.control.disruptions.recovery import hint_at_shared_failures, recover
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.control.node_context import NodeContext
 from klamm.control.rollback import sequences
 from klamm.control.rollback.baseline import Baseline, restore_metadata
 from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.deletion_report import report_deletion
+from klamm.control.rollback.former_topics import definitions_in, note_deletion, undeclared
 from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.node_memory import clear_node_memory
 from klamm.control.rollback.open_transactions import GRACE_MS, abort_transactions, drain_transactions
+from klamm.control.rollback.pending_requests import await_forwarded_requests, await_queued_requests
 from klamm.control.rollback.recreated_topics import remember_topics
 from klamm.control.rollback.schema_ids import reserve_schema_ids
 from klamm.control.rollback.transaction_fence import fenced_transactions
-from klamm.control.seed import Seed
+from klamm.control.seed import NewTopic, Seed
 from klamm.control.topic_data.seeding import create_seed
 from klamm.control.topic_data.topics import DeletedTopics
 from klamm.control.tracking.member_tracker import SILENCE_MS, MemberKey, tracker_of
@@ -44,22 +47,29 @@ _HOW_TO_GO_ON: Final = "The data is deleted, but that member may read new record
 
 
 async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None, keep_topics: bool) -> results.Deletion:
+    hint_at_shared_failures(call, "reset")
+    await end_outage_for_reset(call)
     await recover(call)
     await call.require_all_brokers(includes_stopped=True)
     await call.run_on_brokers(_check_deletable)
     cluster, seed = call.cluster, call.cluster.seed or Seed()
     async with released_at_exit(call), fenced_transactions(call) as transactions:
         await drain_transactions(call, GRACE_MS, GRACE_MS)
+        await await_queued_requests(call)
         held_since_ms = cluster.clock.monotonic_ms()
         await hold_requests(call, None)
         for forget in list(cluster.on_reset.values()):
             await forget(call)
+        await await_forwarded_requests(call)  # including those that the fault rules have just released
         await call.wait_for_metadata()
         await restore_metadata(call, cluster.singleton(Baseline), keep or ())
         await call.wait_for_metadata()
         aborted = await abort_transactions(call)
         await reserve_schema_ids(call)
-        deleted_topics, deleted_groups = await call.uninterrupted(_replace_state(call, seed, keep or ()))
+        existing = await call.retry(lambda: call.run_on_any_broker(_definitions))
+        wanted = await topics_to_create(call, seed, existing, keeps_topics=keep_topics)
+        replacing = _replace_state(call, seed._replace(topics=wanted), keep or ())
+        deleted_topics, deleted_groups = await call.uninterrupted(replacing)
         await transactions.reject(deleted_groups)
         await clear_node_memory(call, keep or ())
         await hold_requests(call, held_for_members(seed))
@@ -71,6 +81,18 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None, keep_to
         await call.retry(lambda: call.run_on_brokers(_finish))
     await call.wait_for_metadata()
     return report_deletion(call, "reset", aborted=aborted, topics=deleted_topics, groups=deleted_groups)
+
+
+async def topics_to_create(
+    call: ControlCall, seed: Seed, existing: Mapping[str, NewTopic], *, keeps_topics: bool
+) -> list[NewTopic]:
+    """Return the topics that the reset creates after it has deleted the `existing` ones, and note that for the report.
+
+    A kept topic is deleted too, because only a new topic starts at offset 0 and has no producer or share state.
+    """
+    wanted = [*seed.topics, *(undeclared(existing, seed.topics) if keeps_topics else ())]
+    await note_deletion(call, existing, [topic.name for topic in wanted])
+    return wanted
 
 
 async def _await_assignments(call: ControlCall) -> None:
@@ -120,7 +142,7 @@ async def _replace_state(call: ControlCall, seed: Seed, keep: Collection[KeptKin
 
 
 async def _replace_topics(call: ControlCall, seed: Seed) -> set[str]:
-    """Delete all topics, and create the cluster's initial topics from `seed`.
+    """Delete all topics, and create those of `seed`.
 
     Returns the names of the deleted topics.
     """
@@ -176,6 +198,10 @@ def _check_deletable(context: NodeContext) -> None:
 
 def _topic_names(context: NodeContext) -> list[str]:
     return [name for name in context.broker.metadata.image.topics.by_name if name not in INTERNAL_TOPICS]
+
+
+def _definitions(context: NodeContext) -> Mapping[str, NewTopic]:
+    return definitions_in(context.broker.metadata.image)
 
 
 def _delete_topics(context: NodeContext, names: list[str]) -> Work[None]:

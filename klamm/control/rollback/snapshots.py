@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Protocol, cast
 from klamm.control import results
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.disruptions.advance import ClusterAges, remember_ages
-from klamm.control.disruptions.recovery import recover
+from klamm.control.disruptions.recovery import hint_at_shared_failures, recover
 from klamm.control.disruptions.replicas import await_replication
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
@@ -24,6 +24,7 @@ from klamm.control.node_context import NodeContext
 from klamm.control.rollback import restore_fixups, sequences
 from klamm.control.rollback.client_connections import ClientConnections
 from klamm.control.rollback.deletion_report import report_deletion
+from klamm.control.rollback.former_topics import definitions_in, note_deletion
 from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.open_transactions import GRACE_MS, abort_transactions, drain_transactions
 from klamm.control.rollback.schema_ids import reserve_schema_ids
@@ -120,6 +121,7 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
         ids = f"the ids are 1 to {len(snapshots.taken)}" if snapshots.taken else "none has been taken"
         raise ControlError(NOT_FOUND, f"there is no snapshot {id}: {ids}")
     wanted = snapshots.taken[id - 1]
+    hint_at_shared_failures(call, "restore")
     await recover(call)
     stopped = [node for node in nodes if not node.is_ready]
 
@@ -153,6 +155,11 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
                 await restore_fixups.fence_members(call)
                 await transactions.reject(members.groups)
                 await reserve_schema_ids(call)
+                restored = definitions_in(wanted.image)
+                deleted = {
+                    key: each for key, each in definitions_in(_latest_image(nodes)).items() if key not in restored
+                }
+                await note_deletion(call, deleted, [each.name for each in restored.values()])
                 known = await call.uninterrupted(replace_nodes())
         rejoined = await members.await_aware(call)
     newer = [topic.name for key, topic in known.image.topics.by_id.items() if key not in wanted.image.topics.by_id]

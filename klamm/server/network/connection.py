@@ -343,6 +343,11 @@ class Connection(Stream):
         """The API keys of the requests whose responses are pending. They all arrived at or before `active_s`."""
         return [slot.api_key for slot in self._slots if slot.response is None]
 
+    @property
+    def postponed_apis(self) -> list[int]:
+        """The API keys of the requests that were read, but are not served yet."""
+        return [_api_key_of(frame) for frame in self._postponed]
+
     def has_moved(self) -> bool:
         """Return whether the peer has sent or received any data since the last call."""
         before, self._seen = self._seen, (self.active_s, self.unsent_bytes)

@@ -121,6 +121,11 @@ class ControllerChannel:
         """
         return None if self._channel is None or self._metadata.is_active else self._channel.versions
 
+    @property
+    def pending_apis(self) -> list[int]:
+        """The API keys of the requests that have no final response yet. An Envelope counts as the request inside it."""
+        return [pending.api_key for pending in self._pending]
+
     def on_response(self, pending: _PendingRequest) -> None:
         self._pending.pop(pending, None)
 
@@ -170,6 +175,11 @@ class _PendingRequest:
         self.version: int | None = None
         self._deadline_ms = owner.channels.clock.monotonic_ms() + timeout_ms
         self._timer: Timer | None = None
+
+    @property
+    def api_key(self) -> int:
+        frame = getattr(self._request, "request_data", None)
+        return self._request.__schema__.key if frame is None else int.from_bytes(frame[:2])
 
     def attempt(self) -> None:
         self._timer = None
