@@ -12,6 +12,7 @@ import os
 import sys
 import threading
 from collections.abc import Generator, Iterator, Sequence
+from functools import partial
 from importlib.machinery import ModuleSpec, PathFinder
 from typing import TYPE_CHECKING, Any, Final, get_args
 from weakref import WeakKeyDictionary
@@ -413,6 +414,7 @@ class _Watcher(testing.Watcher):
             with contextlib.suppress(testing.ClusterError):
                 if cluster._control("report", claim_failures, since=began_ms):
                     self._with_failures[fixturedef] = began_ms
+                    fixturedef.addfinalizer(partial(_release_failures, cluster, began_ms))  # before its own teardown
 
     def _warn_of_late_checks(self) -> None:
         """Warn of the failed checks that a passed test has caught, or that belong to its teardown."""
@@ -492,6 +494,13 @@ class _Watcher(testing.Watcher):
         self.is_tearing_down = False
         earlier = [f"before the reset, {text}" for text in self._before_reset.values() if text]
         return "\n\n".join(filter(None, [*earlier, *self._reports, *map(self._report, list(self._running))]))
+
+
+def _release_failures(cluster: testing.Cluster, fixture_began_ms: int) -> None:
+    from klamm.control.disruptions.recovery import release_failures
+
+    with contextlib.suppress(testing.ClusterError):
+        cluster._control("report", release_failures, since=fixture_began_ms)
 
 
 def _now_ms() -> int:
