@@ -14,6 +14,8 @@ from klamm.runtime.timers import Timers
 from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
+    import asyncio
+
     from klamm.runtime.clock import Clock, Timer
     from klamm.runtime.network import Network
     from klamm.runtime.pause import Pause
@@ -119,6 +121,11 @@ class Runtime:
         self.steps.is_paused = True
         self.pause.begin()
         self._sockets.pause()
+
+    def held_connections(self) -> tuple[set[asyncio.Transport], set[asyncio.Transport]]:
+        """Return the connections of a paused node that have unread data, and those that are known to be closed."""
+        assert self._sockets is not None
+        return self._sockets.held_connections()
 
     def isolate(self) -> None:
         """Close the node's connections to other nodes, and fail new ones. Listeners refuse theirs by `is_isolated`."""

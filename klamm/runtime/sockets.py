@@ -46,6 +46,11 @@ class Sockets:
             is_buffered = isinstance(transport.get_protocol(), asyncio.BufferedProtocol)
             self._holders.append(_BufferedHolder(transport) if is_buffered else _DataHolder(transport))
 
+    def held_connections(self) -> tuple[set[asyncio.Transport], set[asyncio.Transport]]:
+        """Return the connections on which data has arrived during the pause, and those that are known to be closed."""
+        unread = {each.transport for each in self._holders if each.has_data}
+        return unread, {each.transport for each in self._holders if each.is_closed}
+
     def resume(self) -> None:
         """End the pause. Each connection gets what has arrived meanwhile."""
         self.is_paused = False
@@ -169,7 +174,7 @@ class _Holder(asyncio.BaseProtocol):
     """
 
     def __init__(self, transport: asyncio.Transport) -> None:
-        self._transport = transport
+        self.transport = transport
         self._protocol: Any = transport.get_protocol()
         self._data = bytearray()
         self._has_eof = self._is_lost = False
@@ -177,9 +182,17 @@ class _Holder(asyncio.BaseProtocol):
         self._flow_events: list[Callable[[], None]] = []
         transport.set_protocol(self)
 
+    @property
+    def has_data(self) -> bool:
+        return bool(self._data)
+
+    @property
+    def is_closed(self) -> bool:
+        return self._has_eof or self._is_lost
+
     def data_received(self, data: bytes | bytearray) -> None:
         self._data += data
-        self._transport.pause_reading()
+        self.transport.pause_reading()
 
     def eof_received(self) -> bool:
         self._has_eof = True
@@ -201,23 +214,23 @@ class _Holder(asyncio.BaseProtocol):
         for event in self._flow_events:
             event()
         if self._data:
-            self._transport.resume_reading()
+            self.transport.resume_reading()
             self._deliver(bytes(self._data))
         if self._has_eof and not self._protocol.eof_received():
-            self._transport.close()
+            self.transport.close()
 
     def abort(self) -> None:
         self._give_back()
         if not self._is_lost:
-            self._transport.abort()
+            self.transport.abort()
 
     def _give_back(self) -> bool:
         """Put the protocol in its place again, and return whether the connection is still open."""
         if self._is_lost:
             self._protocol.connection_lost(self._error)
             return False
-        self._transport.set_protocol(self._protocol)
-        return not self._transport.is_closing()
+        self.transport.set_protocol(self._protocol)
+        return not self.transport.is_closing()
 
     def _deliver(self, data: bytes) -> None:
         self._protocol.data_received(data)
@@ -241,7 +254,7 @@ class _BufferedHolder(_Holder, asyncio.BufferedProtocol):
     def _deliver(self, data: bytes) -> None:
         # It is a single byte, except on Windows, whose event loop passes on all that it has read.
         rest = memoryview(data)
-        while rest and not self._transport.is_closing():
+        while rest and not self.transport.is_closing():
             buffer = self._protocol.get_buffer(len(rest))
             size = min(len(buffer), len(rest))
             buffer[:size] = rest[:size]

@@ -5,4 +5,5 @@ groups, and `causes.py` draws conclusions from them, from the clients' errors an
 adds the observations. The recording happens elsewhere, in `control/tracking/`.
 
 The causes begin with the clients' errors. The report does not guess why a request was not sent.
+`reset_effects.py` leaves out the errors that a reset has caused.
 """

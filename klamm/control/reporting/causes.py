@@ -2,7 +2,7 @@
 
 The order is that of the evidence's strength:
 
-1. the errors that clients have got (`client_errors.py`), and an outage;
+1. the errors that clients have got (`client_errors.py`), an outage, and a client that is stuck on a failed broker;
 2. a crash of the application, and states that hide records, such as a mistyped name or an open transaction;
 3. only if nothing else concerns the awaited topics, what a healthy test also has, such as a missing request
    (`missing_steps.py`).
@@ -18,6 +18,7 @@ from klamm.client import groups
 from klamm.control.names import are_siblings, partition_names, similar_name
 from klamm.control.reporting.missed_records import deleted_by_retention, skipped_by_share_groups
 from klamm.control.reporting.missing_steps import MissingSteps, no_client
+from klamm.control.reporting.stuck_clients import stuck_clients
 from klamm.control.reporting.traffic import NAMES_MAX, listed
 from klamm.system.humanize import counted
 
@@ -79,6 +80,7 @@ class Diagnosis:
 
     async def check_requests(self, *, has_requests: bool) -> None:
         """Add the causes that the request log shows."""
+        self.causes += await stuck_clients(self._overview, self._traffic, has_failed=self._has_failed)
         self.causes += await deleted_by_retention(self._awaited_topics, self._overview, self._entries, self._traffic)
         if has_requests:
             self.causes += await self._unknown_topics()

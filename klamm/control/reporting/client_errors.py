@@ -46,11 +46,11 @@ _CLIENT_TYPES: Final = {
 }
 """The type of a client, by the API with which it joins its group."""
 _BY_TOPIC: Final = frozenset({"Metadata", "CreateTopics", "DeleteTopics", "CreatePartitions"})
-_MEMBERSHIP: Final = frozenset(
+MEMBERSHIP_ERRORS: Final = frozenset(
     {"UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "REBALANCE_IN_PROGRESS", "FENCED_MEMBER_EPOCH", "STALE_MEMBER_EPOCH"}
 )
 """Errors at which a member simply rejoins. They matter only if they fail a commit."""
-_RECOVERED: Final = _MEMBERSHIP | {
+_RECOVERED: Final = MEMBERSHIP_ERRORS | {
     "OUT_OF_ORDER_SEQUENCE_NUMBER", "UNKNOWN_PRODUCER_ID", "OFFSET_OUT_OF_RANGE", "BROKER_NOT_AVAILABLE",
     "ELIGIBLE_LEADERS_NOT_AVAILABLE",
 }  # fmt: skip
@@ -275,7 +275,7 @@ def _wrong_group_type(error: _Error, overview: Overview) -> str:
 
 async def _commit_after_leaving(error: _Error, traffic: Traffic) -> str:
     """Explain a refused commit, if the request log shows that its consumer had left the group by itself."""
-    if error.api != "OffsetCommit" or error.name not in _MEMBERSHIP:
+    if error.api != "OffsetCommit" or error.name not in MEMBERSHIP_ERRORS:
         return ""
     if not (commits := await _requests_with(error, traffic)):
         return ""
@@ -305,7 +305,7 @@ def _errors_of(rows: Sequence[ReportRow]) -> list[_Error]:
             continue
         api = row["api"]
         for name in dict.fromkeys(each.name for each in facts.errors):
-            if _HARMLESS.fullmatch(f"{api}: {name}") or (name in _MEMBERSHIP and api not in _WRITES):
+            if _HARMLESS.fullmatch(f"{api}: {name}") or (name in MEMBERSHIP_ERRORS and api not in _WRITES):
                 continue
             own = [each for each in facts.errors if each.name == name]
             is_injected = name in row.get("injected", ())

@@ -12,9 +12,11 @@ from klamm.client import configs, groups, offsets, topics, transactions
 from klamm.client.reading import Reader
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
+from klamm.control.requests.collecting import Collector
 from klamm.control.rollback.baseline import Baseline
+from klamm.control.rollback.former_topics import automatic_topics
 from klamm.control.topic_data.positions import group_offsets
-from klamm.control.topic_data.topics import CreatedTopics, is_automatic
+from klamm.control.topic_data.topics import CreatedTopics
 from klamm.control.tracking.ledger import Ledger
 from klamm.control.tracking.timeline import Timeline
 from klamm.control.waiting.counting import count_records
@@ -73,6 +75,10 @@ class Overview:
         self.stopped: list[int] = []
         self.disturbed: dict[int, str] = {}
         """The state of each node that is paused or isolated."""
+        self.disturbed_ms: dict[int, int] = {}
+        """When each pause or isolation began."""
+        self.waiting: dict[int, dict[int, str | None]] = {}
+        """For each paused broker, the client ids of the connections that wait for it, by their number."""
         self.earlier_topics: Collection[str] = ()
         """The topics that a data directory had at startup."""
         self.has_broker = self.has_quorum = True
@@ -103,12 +109,21 @@ class Overview:
             texts.append("some groups may be missing, because their coordinator has not responded")
         return texts
 
+    async def add_waiting_clients(self, call: ControlCall) -> None:
+        for node in call.cluster.brokers:
+            if call.cluster.state_of(node) == "paused":
+                waiting, first = (
+                    await call.run_on(node, _waiting_clients),
+                    call.cluster.singleton(Collector).first_connection(node),
+                )
+                self.waiting[node.serving.node_id] = {first + number: each for number, each in waiting.items()}
+
     async def add_topics(self, call: ControlCall, preferred: Collection[str]) -> None:
         self.foreign_addresses = [each for own in await call.run_on_brokers(_foreign_addresses) for each in own]
         self.topic_names, described = await call.run_on_any_broker(_topics, preferred)
         self.topics = {each.name: each for each in described}
         unexplained = sorted(self.topics.keys() - call.cluster.singleton(CreatedTopics).names)
-        for name in set[str]().union(*await call.run_on_brokers(_automatic_topics, unexplained)):
+        for name in set[str]().union(*await call.run_on_brokers(automatic_topics, unexplained)):
             self.topics[name] = self.topics[name]._replace(is_automatic=True)
         if any(each.has_open_transaction for each in described):
             self.transactions = await call.run_on_any_broker(_open_transactions)
@@ -152,6 +167,7 @@ async def take_overview(call: ControlCall) -> Overview:
     overview, entries = Overview(cluster.clock.time_ms()), [*cluster.singleton(Timeline).entries][-_TOPICS_MAX:]
     overview.stopped = [node_id for node_id, node in cluster.nodes.items() if not node.is_ready]
     overview.disturbed = disturbed_nodes(cluster)
+    overview.disturbed_ms = {node_id: each.lifetime.began_ms for node_id, each in cluster.disturbed.items()}
     overview.earlier_topics = cluster.singleton(Baseline).earlier_topics
     overview.has_broker, overview.has_quorum = bool(cluster.available_brokers), cluster.has_quorum()
     if cluster.fault_rules:
@@ -159,6 +175,8 @@ async def take_overview(call: ControlCall) -> Overview:
 
         holding = [rule for rule in cluster.fault_rules if rule.do == HOLD and rule.applied]
         overview.holding_rules = [f"{rule.id} ({rule.name})" for rule in holding]
+    async with limited_step(call):
+        await overview.add_waiting_clients(call)
     async with limited_step(call):
         await overview.add_topics(call, {each.topic for each in entries if each.topic})
     async with limited_step(call):
@@ -251,13 +269,14 @@ def _starting_at_latest(context: NodeContext, group_ids: list[str]) -> Work[list
     return [group_id for group_id, rows in described.items() if any(row.value == "latest" for row in rows)]
 
 
-def _automatic_topics(context: NodeContext, names: list[str]) -> Work[list[str]]:
-    automatic = []
-    for name in names:
-        with contextlib.suppress(NotYet, KafkaError):  # this broker does not know the topic yet
-            if (yield from is_automatic(context, name)):
-                automatic.append(name)
-    return automatic
+def _waiting_clients(context: NodeContext) -> dict[int, str | None]:
+    """Return the client id of each connection that waits for this paused broker, by its number in the request log."""
+    unread, closed = context.broker.runtime.held_connections()
+    return {
+        each.log.number: next((header.context.client_id for header in each.known_headers.values()), None)
+        for _, each in context.broker.listeners.connections()
+        if each.log is not None and each.transport not in closed and (each.is_busy or each.transport in unread)
+    }
 
 
 def _open_transactions(context: NodeContext) -> Work[list[transactions.Transaction]]:

@@ -136,6 +136,7 @@ async def _diagnose(
     from klamm.control.reporting.observing import observations
     from klamm.control.reporting.overview import LastFailure, limited_step, take_overview
     from klamm.control.reporting.recoveries import Recoveries
+    from klamm.control.reporting.reset_effects import ResetErrors, changed_topics
     from klamm.control.reporting.traffic import Traffic
     from klamm.control.requests.listing import last_request_ms
 
@@ -161,6 +162,9 @@ async def _diagnose(
     rows, served = ([row for row in recorded[kind] if row["time"] <= overview.time_ms] for kind in ("errors", "served"))
     expects_refusals = any(each.control == "expire_tokens" for each in entries)
     traffic = Traffic(call, first_ms, overview.time_ms)
+    rows = [dict(row) if isinstance(row["facts"], ErrorResponse) else row for row in rows]  # the list keeps all errors
+    async with limited_step(call):
+        await ResetErrors(call.cluster, traffic).remove_from(rows)
     recoveries = Recoveries(traffic, served, recorded["logins"], expects_refusals=expects_refusals)
     errors = ClientErrors(rows, recoveries, failed_waits(entries))
     async with limited_step(call):
@@ -179,6 +183,9 @@ async def _diagnose(
                 events = [row for row in recorded["events"] if row["time"] <= overview.time_ms]
                 await diagnosis.check_missing_steps(events, has_requests=has_requests, has_http=has_http)
     result["causes"] = diagnosis.causes
+    if not is_before_reset:
+        async with limited_step(call):  # last, because such a topic must not end the search for other causes
+            result["causes"] += await changed_topics(call, overview)
     if has_requests:
         async with limited_step(call, _OBSERVING_S):
             result["observations"] = await observations(call, since_ms)

@@ -119,8 +119,11 @@ class Collector:
             numbers: set[int] = await node.call(_open_connections, ())
         except KafkaError:  # it is not running
             return set()
-        first = self._recorder(node).connection_count if self._is_in_child(node) else 0
-        return {first + number for number in numbers}
+        return {self.first_connection(node) + number for number in numbers}
+
+    def first_connection(self, node: ControlledNode) -> int:
+        """Return what the log adds to a running broker's own connection numbers."""
+        return self._recorder(node).connection_count if self._is_in_child(node) else 0
 
     async def save(self, node: ControlledNode) -> None:
         """Move the log of a broker in a child process to this process. Raises KafkaError if the child has exited."""
