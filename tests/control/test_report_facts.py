@@ -5,12 +5,12 @@ import pytest
 from compat.harness.waiting import wait_until
 from klamm.control.call import ControlledCluster
 from klamm.kproto import errors
-from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.messages.join_group import JoinGroupRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.offset_commit import OffsetCommitRequest
 from klamm.testing import Cluster
-from tests.control.request_log import ask, connect, fetch, produce
+from tests.control.request_log import ask, connect, fetch, logged, produce
 
 NEVER = {"broker.session.timeout.ms": 600_000, "replica.lag.time.max.ms": 600_000}
 LOOKUP = MetadataRequest(topics=None)
@@ -92,6 +92,20 @@ def test_fetches_for_the_id_of_a_deleted_topic_are_no_cause(way):
             fetch_by_id(client, bytes(range(16)))
         (cause,) = causes(cluster)
         assert cause.startswith("2 Fetch requests")
+
+
+def test_fetches_that_wait_while_the_reset_deletes_their_topic_are_no_cause():
+    with Cluster() as cluster, connect(cluster) as first, connect(cluster) as second:
+        cluster.create_topic("t")
+        request = fetch(max_wait_ms=30_000)
+        topic_id = ask(first, LOOKUP, 12).topics[0].topic_id
+        request.topics = [FetchRequest.FetchTopic(topic_id=topic_id, partitions=request.topics[0].partitions)]
+        numbers = {client: client.send(request, 13) for client in (first, second)}
+        logged(cluster, 2, "Fetch")
+        cluster.reset()
+        for client, number in numbers.items():
+            assert client.receive(FetchResponse, 13, number).responses[0].partitions[0].error_code
+        assert causes(cluster) == []
 
 
 def test_an_old_leader_epoch_is_a_cause_only_after_the_client_has_seen_the_new_topic():

@@ -57,8 +57,9 @@ class ResetErrors:
                 row["facts"] = facts._replace(errors=left)
 
     async def _has_old_id(self, _: ReportRow, error: ReportedError) -> bool:
-        topic = error.where.rpartition("-")[0]  # Kafka's proxy still knows the name of a deleted id
-        return error.name in _OLD_ID and (topic in self._ids or topic in self._counts)
+        topic = error.where.rpartition("-")[0]
+        # The code depends on when the request arrived. Kafka's proxy shows a deleted id by its former name.
+        return topic in self._ids or (error.name in _OLD_ID and topic in self._counts)
 
     async def _is_unaware(self, row: ReportRow, error: ReportedError) -> bool:
         if row["time"] < self._reset_ms:
