@@ -504,10 +504,10 @@ class Cluster(Controls["testing.Fault"]):
             self._stop_nodes()
 
     def _end_failures(self) -> None:
-        from klamm.control.disruptions.recovery import end_failures
+        from klamm.control.disruptions.recovery import end_all_failures
 
         with contextlib.suppress(ClusterError):  # the applications must be stopped anyway
-            self._control("report", end_failures, since=None)  # `report` stays out of the timeline
+            self._control("report", end_all_failures)  # `report` stays out of the timeline
 
     def _recheck(self, *, has_failed: bool) -> None:
         """Repeat the test's checks for absence. A warning must not hide the error of a test that `has_failed`."""

@@ -11,6 +11,7 @@ from klamm.client.operation import FindCoordinator
 from klamm.control.call import ControlCall
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.existence import is_known
 from klamm.control.names import misspelling_of
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.group_events import group_events
@@ -59,7 +60,8 @@ async def events(call: ControlCall, *, group: str | None, unasked_since: float |
         if group in known:  # its first event has arrived between the two reads
             return rows
         matching = (name for name in sorted(known) if fnmatchcase(name, group))  # `requests` takes patterns
-        if meant := misspelling_of(group, known) or next(matching, None):
+        meant = misspelling_of(group, known) or next(matching, None)
+        if meant and not await is_known(call, "group", group):
             call.warnings.append(f"events: group {group} has no events; did you mean {meant}?")
     return rows
 

@@ -46,6 +46,11 @@ async def recover(call: ControlCall) -> results.Recovered:
     return await _undo(call, lambda _: True)
 
 
+async def end_all_failures(call: ControlCall, **_: object) -> None:
+    """Do what `recover` does. A cluster that stops runs this in place of a control."""
+    await recover(call)
+
+
 def hint_at_shared_failures(call: ControlCall, control: str) -> None:
     """Say which failures of a shared fixture `control` is about to end."""
     if ended := [name for name, lifetime in _failures(call.cluster).items() if lifetime.is_needed_by_fixture]:
