@@ -32,7 +32,7 @@ async def offsets(call: ControlCall, *, group: str, topic: str | None) -> result
     await catch_up_with_group(call, group, topic)
     if topic is not None:
         await call.retry(lambda: call.run_on_any_broker(existing_partitions, topic))
-    return await call.retry(lambda: _of_existing_group(call, group, group_offsets(call, group, topic)))
+    return await call.retry(lambda: of_existing_group(call, group, group_offsets(call, group, topic)))
 
 
 async def seek(
@@ -45,7 +45,7 @@ async def seek(
     async def attempt() -> None:
         if topic is not None:
             partitions = await call.run_on_any_broker(existing_partitions, topic, partition)
-        elif not (partitions := sorted(await _of_existing_group(call, group, partitions_read(call, group, None)))):
+        elif not (partitions := sorted(await of_existing_group(call, group, partitions_read(call, group, None)))):
             raise ControlError(CONFLICT, f"group {group} has no offsets yet, so seek needs a topic")
         await call.run_on_any_broker(_commit, group, partitions, to, type)
 
@@ -72,7 +72,7 @@ async def group_offsets(
     return {"group": group_id, "lag": sum(row["lag"] for row in rows), "partitions": rows}
 
 
-async def _of_existing_group(call: ControlCall, group_id: str, attempt: Awaitable[R]) -> R:
+async def of_existing_group(call: ControlCall, group_id: str, attempt: Awaitable[R]) -> R:
     try:
         return await attempt
     except KafkaError as error:
