@@ -32,6 +32,7 @@ UNSUPPORTED: Final = {
     "compact": "its cleaner takes no orders",
     "rebalance": "it has no request for that",
     "events": "it does not show the history of a group",
+    "settlements": "it does not show how a share group has settled each record",
     "rotate_certificates": "its brokers do not reload their key store by themselves",
     "expire_sessions": "it has no request for that; set connections.max.reauth.ms instead",
     "expire_tokens": "it cannot revoke an OAuth token, and only its owner or a renewer may expire a delegation token",

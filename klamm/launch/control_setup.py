@@ -41,6 +41,7 @@ async def take_control(
     if has_controls and cluster.brokers:  # a node that is only a controller has no clients to observe
         await start_observing(cluster)
         manage_request_log(cluster)
+        await _keep_settlements(cluster)
     if plan.spec.faults:
         from klamm.control.disruptions.faults import adopt
 
@@ -91,6 +92,27 @@ def manage_request_log(cluster: ControlledCluster) -> None:
         await cluster.singleton(Collector).save(node)
 
     cluster.on_reset["requests"], cluster.before_end["requests"] = clear, save
+
+
+async def _keep_settlements(cluster: ControlledCluster) -> None:
+    """Make the brokers record how share groups settle records. The callbacks import their code on first use."""
+
+    async def forget(call: ControlCall) -> None:
+        from klamm.control.tracking.settlement_logs import forget_settlements
+
+        await forget_settlements(call)
+
+    async def save(node: ControlledNode) -> None:
+        from klamm.control.tracking.settlement_logs import save_settlements
+
+        await save_settlements(cluster, node, is_in_process=isinstance(node, NodeInProcess))
+
+    cluster.on_reset["settlements"], cluster.before_end["settlements"] = forget, save
+    await cluster.repeat("settlements", _record_settlements)
+
+
+def _record_settlements(context: NodeContext) -> None:
+    context.broker.keeps_settlements = True
 
 
 def _await_rules(nodes: Sequence[NodeRunner]) -> None:

@@ -73,6 +73,7 @@ class Broker:
         "fetch_sessions",
         "is_lenient",
         "kafka_clock",
+        "keeps_settlements",
         "lifecycle",
         "listeners",
         "log_dirs",
@@ -165,6 +166,9 @@ class Broker:
     replaced_key_stores: Mapping[str, str]
     """The PEM texts that the `rotate_certificates` control has put in the place of key store files, by their path."""
 
+    keeps_settlements: bool
+    """Whether to record how share groups settle their records, for the `settlements` control."""
+
     _groups: GroupCoordinator | None
     _share_coordinator: ShareCoordinator | None
     _share_states: ShareStateClient | None
@@ -175,6 +179,7 @@ class Broker:
     def __init__(self) -> None:
         self.encoded_topics = {}
         self.replaced_key_stores = {}
+        self.keeps_settlements = False
         self.lifecycle = None
         self._groups = None
         self._share_coordinator = None

@@ -21,6 +21,7 @@ from klamm.runtime.reply import Reply
 from klamm.server.shares.acquiring import Acquired, AcquireLimits, acquire, last_needed
 from klamm.server.shares.dead_letters import FAILED, REJECTED, DeadLetter, DeadLetters
 from klamm.server.shares.delivery import REJECT, RENEW, Acknowledgement, Delivery
+from klamm.server.shares.settlement_log import SettlementLog, SettlementRecorder
 from klamm.server.shares.share_group_settings import ShareGroupSettings, reset_duration_ms
 from klamm.server.shares.share_records import ShareRecords, readable_bytes
 from klamm.system.collector import without_frames
@@ -96,12 +97,14 @@ class SharePartition:
         partition: Partition,
         dependencies: ShareDependencies,
         settings: Callable[[], ShareGroupSettings],
+        settlements: SettlementLog | None = None,
     ) -> None:
         self.key = SharePartitionKey(group_id, partition.topic_id, partition.index)
         self.partition = partition
         self.failure: KafkaError | None = None
         self._clock, self._states, self._dead_letters = dependencies
         self._group_settings = settings
+        self._recorder = None if settlements is None else SettlementRecorder(settlements, self.key, self._clock)
         self._delivery: Delivery | None = None
         self._state_epoch = 0
         self._is_start_stored = False
@@ -226,7 +229,10 @@ class SharePartition:
             records.read_to(last_needed(delivery, records.batches[0].first, limits))
             if acquired := acquire(delivery, member, records.batches, limits):
                 self._expire_later()
-                return Fetched(records.holding(acquired), acquired)
+                data = records.holding(acquired)
+                if self._recorder is not None:
+                    self._recorder.fetched(data, acquired, delivery.start_offset)
+                return Fetched(data, acquired)
         return None
 
     def wait(self, waiter: Callable[[], None]) -> None:
@@ -256,14 +262,17 @@ class SharePartition:
             raise KafkaError(errors.INVALID_RECORD_STATE, "Renewing acquisition locks is not enabled for the group.")
         until_ms = self._clock.monotonic_ms() + settings.record_lock_duration_ms
         changed = self._delivery.acknowledge(member, acknowledgements, settings.delivery_count_limit, until_ms)
-        return self._store(changed, [one for one in acknowledgements if one.type == REJECT])
+        return self._store(changed, acknowledgements)
 
     def release(self, member: str) -> Reply[int]:
         """Release all records that a member holds, so that other members can acquire them."""
         assert self._delivery is not None
         return self._store(self._delivery.release(member, self._settings().delivery_count_limit))
 
-    def _store(self, changed: Sequence[StateBatch], rejected: Sequence[Acknowledgement] = ()) -> Reply[int]:
+    def _store(
+        self, changed: Sequence[StateBatch], acknowledgements: Sequence[Acknowledgement] = (), *, is_new: bool = True
+    ) -> Reply[int]:
+        """Store new states. `is_new` is false for dead letters, whose outcome has been recorded before."""
         assert self._delivery is not None
         stored: Reply[int] = Reply()
         if not changed:
@@ -281,7 +290,9 @@ class SharePartition:
                     self._fail(without_frames(error))
             self._delivery.settle(changed, is_stored=not code)
             if not code:
-                self._write_dead_letters(changed, rejected)
+                if self._recorder is not None and is_new:
+                    self._recorder.settled(changed, acknowledgements)
+                self._write_dead_letters(changed, acknowledgements)
             self._expire_later()
             self._wake()
             stored.resolve(code)
@@ -315,8 +326,11 @@ class SharePartition:
         # Once this partition is closed, a retry could change a new group of the same name.
         return self._states.send(request, lambda key: self.failure is None)
 
-    def _write_dead_letters(self, changed: Iterable[StateBatch], rejected: Sequence[Acknowledgement] = ()) -> None:
+    def _write_dead_letters(
+        self, changed: Iterable[StateBatch], acknowledgements: Sequence[Acknowledgement] = ()
+    ) -> None:
         """Write the ARCHIVING records in `changed` to the dead-letter topic, and then archive them."""
+        rejected = [one for one in acknowledgements if one.type == REJECT]
         for batch in changed:
             if batch.delivery_state == ARCHIVING:
                 first, last, _, count = batch
@@ -327,7 +341,7 @@ class SharePartition:
     def _archive(self, first: int, last: int, _: object) -> None:
         # Do this even if the group has no members left, or the next member would cause duplicate dead letters.
         assert self._delivery is not None
-        self._store(self._delivery.archive(first, last))
+        self._store(self._delivery.archive(first, last), is_new=False)
 
     # -- locks
 
@@ -357,6 +371,8 @@ class SharePartition:
             # Other members may acquire the records right away. If this write fails, a new leader merely redelivers
             # them.
             self._write(released, self._delivery.delivered)
+            if self._recorder is not None:
+                self._recorder.settled(released)
             self._write_dead_letters(released)
             self._wake()
         self._expire_later()

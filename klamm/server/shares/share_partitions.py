@@ -11,6 +11,7 @@ from klamm.kproto.errors import CodeOnlyError, KafkaError
 from klamm.metadata.image.image import EMPTY
 from klamm.runtime.reply import Reply, gather
 from klamm.server.shares.dead_letters import DeadLetters
+from klamm.server.shares.settlement_log import SettlementLog
 from klamm.server.shares.share_group_settings import SettingsByGroup, ShareGroupSettings
 from klamm.server.shares.share_partition import ShareDependencies, SharePartition
 from klamm.server.shares.share_sessions import ConnectionKey, ShareSession, ShareSessions
@@ -36,6 +37,7 @@ class SharePartitions:
         self._by_key: dict[SharePartitionKey, SharePartition] = {}
         self._dead_letters = DeadLetters(broker)
         self.sessions = ShareSessions(broker.config.int("group.share.max.share.sessions"))
+        self.settlements = SettlementLog()
 
     @property
     def partitions(self) -> list[SharePartition]:
@@ -71,7 +73,8 @@ class SharePartitions:
             settings = partial(self.settings, key.group_id)
             broker = self._broker
             dependencies = ShareDependencies(broker.kafka_clock, broker.share_states, self._dead_letters)
-            share_partition = SharePartition(key.group_id, partition, dependencies, settings)
+            settlements = self.settlements if broker.keeps_settlements else None
+            share_partition = SharePartition(key.group_id, partition, dependencies, settings, settlements)
             self._by_key[key] = share_partition
         if share_partition.failure is not None:
             del self._by_key[key]
