@@ -30,6 +30,7 @@ from klamm.control.rollback.open_transactions import GRACE_MS, abort_transaction
 from klamm.control.rollback.schema_ids import reserve_schema_ids
 from klamm.control.rollback.transaction_fence import fenced_transactions
 from klamm.control.tracking.group_events import SavedEvents
+from klamm.control.tracking.settlement_logs import forget_settlements
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -130,6 +131,7 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
         restore_fixups.raise_epochs(snapshots.epochs, known.image, wanted.image)
         remember_ages(call, wanted.ages)
         await call.cluster.singleton(SavedEvents).forget(call)
+        await forget_settlements(call)
         for node in nodes:
             node.disk = wanted.disks[node.serving.node_id].copy()
         call.waits_for("the nodes are starting")
