@@ -24,6 +24,7 @@ from klamm.control.engine_interface import PartitionReader
 from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ControlError, NotYet
 from klamm.control.names import is_clear_typo, misspelling_of, partition_names
 from klamm.control.node_context import NodeContext, per_engine
+from klamm.control.topic_data.settlements import hint_at_dropped
 from klamm.control.tracking.consumers import former_topics, has_looked_up_end
 from klamm.control.tracking.fetches import fetched_since, watch_fetches
 from klamm.control.tracking.member_tracker import tracker_of
@@ -435,6 +436,10 @@ async def _wait_for_lag(
         from klamm.control.waiting.lag_doubts import warn_if_nothing_was_read
 
         await warn_if_nothing_was_read(call, caught_up.state, caught_up.advanced, topic, is_share=caught_up.is_share)
+    if caught_up.is_share:
+        rows = caught_up.state["partitions"]
+        with contextlib.suppress(KafkaError):  # a broker is stopping
+            await hint_at_dropped(call, group_id, [(row["topic"], row["partition"]) for row in rows])
     return caught_up.state
 
 
