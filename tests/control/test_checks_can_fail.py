@@ -101,6 +101,7 @@ ACTIONS = {
     "produce": {"topic": "orders", "partition": 2},
     "end_transaction": {"transactional_id": "nobody"},
     "seek": {"group": "billing", "to": "earliest"},
+    "settlements": {"group": "billing"},
     "fault": {"do": "hold", "api": "Fetch", "group": "billing"},
     "clear": {"id": 9999},
     "expel": {"group": "billing", "client_id": "wroker"},

@@ -21,8 +21,10 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.testing import Cluster, ControlError, KlammWarning
 from klamm.testing.wire import WireClient
+from tests.server.shares.share_member import ShareMember, topic_id_of
 
 TOPIC, GROUP, PARTITIONS = "ledger", "billing", range(3)
+SHARED_TOPIC, SHARE_GROUP = "jobs", "workers"
 TIMEOUT_S = 60
 ALREADY_DONE = ("TOPIC_ALREADY_EXISTS", "INVALID_PARTITIONS", "UNKNOWN_TOPIC_OR_PART")
 """The errors of a change that was sent twice, as happens if the active controller changes on a busy machine."""
@@ -40,7 +42,7 @@ def expect(seen, wanted):
 class Rounds:
     """The clients, and what they have been told."""
 
-    def __init__(self, cluster, seed, consumer):
+    def __init__(self, cluster, seed, consumer, *, has_settlements):
         self.cluster, self.random, self.consumer = cluster, random.Random(seed), consumer
         config = cluster.client_config | {"log_level": 0}
         sending = config | {"linger.ms": 0, "retry.backoff.ms": 10, "socket.nagle.disable": True}
@@ -54,6 +56,8 @@ class Rounds:
         self.committed = dict.fromkeys(PARTITIONS, 0)
         self.other, self.other_partitions = "other-0", 0
         """A second topic for changes of the metadata. With 0 partitions, it does not exist."""
+        self.accepted = 0 if has_settlements else None
+        """The number of records that the share group has accepted."""
         consumer.commit(offsets=self._positions(self.committed), asynchronous=False)
 
     def _positions(self, offsets):
@@ -131,7 +135,18 @@ class Rounds:
         error = futures[self.other].exception(TIMEOUT_S)
         assert error is None or error.args[0].name() in ALREADY_DONE, error
 
+    def client_accepts_a_shared_record(self):
+        self.cluster.produce(SHARED_TOPIC, "job")
+        with WireClient(self.cluster.nodes[self.cluster.leader(SHARED_TOPIC, 0)].bootstrap_servers) as client:
+            member = ShareMember(client, SHARE_GROUP, topic_id_of(client, SHARED_TOPIC), f"m{self.accepted}")
+            ((first, last, _),) = wait_until(member.fetch, timeout_s=TIMEOUT_S)
+            assert member.acknowledge(first, last) == 0
+        self.accepted += 1
+
     # -- a control reads --
+
+    def control_shows_settlements(self):
+        expect(self.cluster.settlements(SHARE_GROUP)["accepted"], self.accepted)
 
     def _count(self):
         return sum(map(len, self.visible.values()))
@@ -248,6 +263,8 @@ class Rounds:
 
     def choose(self):
         """Return a change, and a read that could miss it."""
+        if self.accepted is not None and self.random.random() < 0.05:
+            return self.client_accepts_a_shared_record, self.control_shows_settlements
         if self.random.random() < 0.2:
             changes = [self.control_produces, self.control_seeks, self.control_deletes_some_records]
             return self.random.choice([*changes, self.control_changes_a_topic]), self.client_reads_everything
@@ -307,7 +324,10 @@ def started_rounds(seed, *, delay_ms=0, **options):
         Cluster(brokers=3, topics=[f"{TOPIC}:3:3"], config=config, **options) as cluster,
         closing(Consumer(cluster.client_config | {"group.id": GROUP, "log_level": 0})) as consumer,
     ):
-        rounds = Rounds(cluster, seed, consumer)
+        rounds = Rounds(cluster, seed, consumer, has_settlements=options.get("engine", "klamm") == "klamm")
+        if rounds.accepted is not None:
+            cluster.create_topic(SHARED_TOPIC)
+            cluster.seek(SHARE_GROUP, SHARED_TOPIC, to="earliest", type="share")
         if delay_ms:
             cluster.fault("delay", follower="*", ms=delay_ms)
         yield rounds

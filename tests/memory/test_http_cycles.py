@@ -118,6 +118,9 @@ CONTROL_WORK = {
     ),
     "records": _calls(("records", {"topic": "t"})),
     "offsets": _calls(("offsets", {"group": "g"})),
+    "settlements": _calls(
+        ("seek", {"group": "s", "topic": "t", "to": "latest", "type": "share"}), ("settlements", {"group": "s"})
+    ),
     "requests": lambda node: (node.join("requests"), node.control("requests")),
     "events": lambda node: (node.join("events"), node.control("events", group="events")),
     "report": lambda node: (node.join("report"), node.control("report")),
