@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.schemas.exact_json import read_small_object
-from klamm.schemas.json_matching import json_matches, read_like_python
+from klamm.schemas.json_matching import container_in, json_matches, read_like_python
 from klamm.schemas.lookup import NoSchemaError
-from klamm.schemas.record_json import PARTS, as_bytes, doubt_about_unit, from_python, json_text_of
+from klamm.schemas.record_json import PARTS, as_bytes, from_python, json_text_of
 from klamm.schemas.values import MismatchError
 from klamm.tuples import NamedTuple
 
@@ -23,11 +23,27 @@ _NOT_FOUND: Final = 404
 
 
 class _Wanted(NamedTuple):
-    """The key or value of a filter, as bytes and as the JSON value. `is_raw` says that it was given as bytes."""
+    """The key or value of a filter, as bytes and as the JSON value.
+
+    `is_raw` says that it was given as bytes. `container` is the object or list that a string has as JSON, or None.
+    """
 
     data: bytes | None
     content: Any
     is_raw: bool
+    container: Any
+
+    @property
+    def is_decoded(self) -> bool:
+        """Whether records are decoded to compare them with this."""
+        return self.data is not None and not self.is_raw
+
+    def is_text_of(self, data: bytes | None) -> bool:
+        """Return whether this is a string with the same JSON as `data`, apart from spaces and the order of fields."""
+        if self.container is None or data is None:
+            return False
+        stored = container_in(data.decode(errors="replace"))
+        return json_matches(stored, self.container) and json_matches(self.container, stored)
 
 
 class BlindSpots(NamedTuple):
@@ -60,7 +76,8 @@ def checked_filter(where: Mapping[str, Any]) -> dict[str, Any]:
     for part in fields.keys() & PARTS:
         content = fields[part]
         is_raw = isinstance(content, bytes) or (isinstance(content, dict) and content.keys() == {"base64"})
-        fields[part] = _Wanted(as_bytes(content), content, is_raw)
+        container = container_in(content) if isinstance(content, str) else None
+        fields[part] = _Wanted(as_bytes(content), content, is_raw, container)
     return fields
 
 
@@ -151,6 +168,12 @@ def _is_same_by_schema(schemas: Schemas, record: Record, part: str, wanted: _Wan
     data: bytes = getattr(record, part)
     try:
         if form := (yield from schemas.of_record(record.topic, part, data, record.headers)):
+            if (
+                wanted.container is not None
+                and form.schema.kind == "JSON"
+                and wanted.is_text_of(data[len(form.prefix) :])
+            ):
+                return True
             return (yield from schemas.convert(lambda: form.matches(data, wanted.content), len(data)))
     except MismatchError:
         if wanted.is_raw:  # the bytes have been compared, and differ
@@ -174,7 +197,7 @@ def _is_same_json(data: bytes, wanted: _Wanted) -> bool:
         if may_hide_it and not wanted.is_raw:
             raise
         return False
-    return json_matches(stored, wanted.content)
+    return json_matches(stored, wanted.content) or (wanted.container is not None and wanted.is_text_of(data))
 
 
 def doubt_about(where: Mapping[str, Any]) -> str:
@@ -183,21 +206,3 @@ def doubt_about(where: Mapping[str, Any]) -> str:
         return "where is empty, so every record matches"
     empty = [part for part in PARTS if part in where and where[part].content == {}]
     return f"where has an empty object as the {empty[0]}, so every object matches" if empty else ""
-
-
-def doubt_about_misses(where: Mapping[str, Any], topic: str, total: int, blind: BlindSpots, *, has_found: bool) -> str:
-    """Return why a filter may have missed some of a topic's `total` records, or ""."""
-    # Once the filter has found records, their format is the topic's, and data of another kind hardly hides one more.
-    if blind.undecoded and (blind.has_structured or not has_found):
-        if blind.undecoded == total and "key" not in where:
-            return f"where cannot match any record, because no value in {topic} is JSON or has a registered schema"
-        others = f" and {blind.undecoded - 1} more" if blind.undecoded > 1 else ""
-        return (
-            f"where has skipped {blind.first_undecoded}{others}, which cannot be decoded as JSON or with a registered "
-            "schema; to look at the bytes, pass a function as where"
-        )
-    if has_found:
-        return ""
-    if misfit := next(filter(None, blind.misfits.values()), ""):
-        return f"where cannot match any record, because it fits no record in {topic}: {misfit}"
-    return doubt_about_unit("the timestamp of where", where.get("timestamp"))

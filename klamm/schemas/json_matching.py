@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from contextlib import suppress
 from datetime import datetime
 from decimal import Decimal
 from typing import Any
@@ -21,6 +22,14 @@ def read_like_python(text: str) -> Any:
         if "NaN" not in text and "Infinity" not in text:
             raise
     return read_json_line(text.encode(), is_strict=False)
+
+
+def container_in(text: str) -> Any:
+    """Return the object or list that a string has as JSON, or None if it has neither."""
+    if text.lstrip().startswith(("{", "[")):
+        with suppress(ValueError):
+            return read_like_python(text)
+    return None
 
 
 def json_matches(stored: Any, wanted: Any) -> bool:

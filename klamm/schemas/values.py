@@ -55,6 +55,10 @@ class Codec(Protocol):
         """
         ...
 
+    def check_filter(self, wanted: Any) -> None:
+        """Raise MismatchError if `wanted` has a field or value that this schema forbids. It may lack any field."""
+        ...
+
     def example(self) -> Any:
         """Return an example value with all fields, for a user to edit."""
         ...

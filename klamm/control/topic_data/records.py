@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from itertools import groupby
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
-from klamm.client.reading import BULK_STEP, Consumed
+from klamm.client.reading import BULK_STEP, Consumed, Reader
 from klamm.client.routing import find_topic
 from klamm.control.call import ControlCall
 from klamm.control.catching_up import scopes
@@ -19,15 +21,21 @@ from klamm.control.results import Record
 from klamm.control.topic_data.topics import existing_partitions
 from klamm.control.tracking.ledger import AbsenceCheck, Ledger
 from klamm.control.waiting.counting import committed_reader, held_back
+from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.declarations import Decoding
+    from klamm.control.filter_doubts import Doubt
+    from klamm.control.filter_facts import FilterFacts
     from klamm.control.record_filter import BlindSpots, Matcher
     from klamm.schemas.lookup import Schemas
     from klamm.schemas.record_json import DecodedRecord
+
+_SURVEY_S: Final = 1.0
+"""How long after the deadline the facts about an empty result may be gathered."""
 
 
 class _Query(NamedTuple):
@@ -76,14 +84,18 @@ async def records(
             matching.setdefault(index, []).extend(of_partition)
         if (total := sum(map(len, matching.values()))) < wanted:
             reason = shortage(topic, total, wanted, None if where is None else (progress.total, progress.last))
-            if doubt := _doubt_about_misses(query, progress, has_found=bool(total)):
-                reason += f"; {doubt}"
             reason += await call.run_on_any_broker(held_back, list(progress.positions))
             raise NotYet(reason, {"topic": topic, "records": total})
         return [row for _, of_partition in sorted(matching.items()) for row in of_partition]
 
     await catch_up(call, scopes.of_topic(topic, partition))
-    found = await call.retry(attempt)
+    try:
+        found = await call.retry(attempt)
+    except TimeoutError:
+        miss = await _doubt_about_misses(call, query, progress, has_found=any(matching.values()))
+        if miss is not None and call.missing is not None:
+            call.missing = NotYet(f"{call.missing.reason}; {miss.text}", call.missing.saw)
+        raise
     ledger = call.cluster.singleton(Ledger)
     ledger.add_returned(rows[-1] for rows in matching.values() if rows)
     if not found:
@@ -97,17 +109,39 @@ async def records(
         if doubt := doubt_about(where):
             call.warnings.append(f"records: {doubt}")
         # A wait that has ended has what it wanted, so a poison pill beside those records deserves no warning.
-        if not wanted and (doubt := _doubt_about_misses(query, progress, has_found=bool(found))):
-            call.warnings.append(f"records: {doubt}")
+        if not wanted and (miss := await _doubt_about_misses(call, query, progress, has_found=bool(found))):
+            (call.hints if miss.is_hint else call.warnings).append(f"records: {miss.text}")
     return found
 
 
-def _doubt_about_misses(query: _Query, progress: _Progress, *, has_found: bool) -> str:
-    if query.where is None or progress.blind is None:
-        return ""
-    from klamm.control.record_filter import doubt_about_misses
+async def _doubt_about_misses(
+    call: ControlCall, query: _Query, progress: _Progress, *, has_found: bool
+) -> Doubt | None:
+    if not query.where or progress.blind is None:
+        return None
+    from klamm.control.filter_doubts import doubt_about_misses
+    from klamm.control.filter_facts import FilterFacts
 
-    return doubt_about_misses(query.where, query.topic, progress.total, progress.blind, has_found=has_found)
+    facts = None if has_found else FilterFacts([], {})
+    if not has_found:
+        # The search itself has succeeded, so it must not fail because a broker stops now, or the topic is large.
+        with contextlib.suppress(KafkaError, ControlError, TimeoutError):
+            async with asyncio.timeout(call.remaining_ms / 1000 + _SURVEY_S):
+                facts = await call.run_on_any_broker(_survey, query, progress)
+    return doubt_about_misses(query.where, query.topic, progress.total, progress.blind, facts)
+
+
+def _survey(context: NodeContext, query: _Query, progress: _Progress) -> Work[FilterFacts]:
+    """Gather the facts about the records that the filter has been compared with."""
+    from klamm.control.filter_survey import Survey
+
+    assert query.where is not None
+    survey = Survey(schemas_of(context) if "registry" in context.services else None, query.topic, query.where)
+    reader = Reader(dict.fromkeys(progress.positions, 0), progress.positions, is_committed=True, step=BULK_STEP)
+    while survey.needs_more and not reader.is_done:
+        yield from survey.add(_as_results((yield from context.run(reader.read(1)))))
+        yield
+    return (yield from survey.facts())
 
 
 def shortage(topic: str, count: int, wanted: int, filtered: tuple[int, Record | DecodedRecord | None] | None) -> str:
@@ -163,7 +197,7 @@ def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[
         for partition, of_partition in groupby(selected, attrgetter("partition")):
             rows[partition].extend(of_partition)
         yield
-    if matcher is not None and count > 0:
+    if matcher is not None:
         blind = matcher.blind
     return _Progress(topic_id, reader.positions, count, last, blind), rows
 

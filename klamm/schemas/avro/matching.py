@@ -42,6 +42,38 @@ class Matcher:
             return all(key in shown and self.matches(schema.of, shown[key], item) for key, item in wanted.items())
         raise expected(schema.full_name, wanted)
 
+    def check(self, schema: AvroSchema, wanted: Any) -> None:
+        """Raise MismatchError if no value of the schema can match, whatever a record has."""
+        spend()
+        if schema.type_name == "union":
+            self._check_union(schema, wanted)
+        elif not schema.is_record and schema.of is None:
+            if not (
+                isinstance(wanted, FromObject) and _as_confluent_writes(logical.logical_type(schema), wanted.source)
+            ):
+                self._wanted.datum(schema, wanted)
+        elif not isinstance(wanted, list if schema.type_name == "array" else dict):
+            raise expected(schema.full_name, wanted)
+        else:
+            items: Any = wanted.items() if isinstance(wanted, dict) else enumerate(wanted)
+            for step, item in items:
+                if schema.of is None and step not in schema.fields_by_name:
+                    raise MismatchError(f"{schema.full_name} has no field {step[:100]}")
+                try:
+                    self.check(schema.of or schema.fields_by_name[step].schema, item)
+                except MismatchError as error:
+                    raise error.at(step) from None
+
+    def _check_union(self, union: AvroSchema, wanted: Any) -> None:
+        readings = [Reading(branch, wanted) for branch in union.branches]
+        misfits = []
+        for reading in [*_named_readings(union, wanted), *readings]:
+            try:
+                return self.check(*reading)
+            except MismatchError as error:
+                misfits.append((len(error.path), reading.branch.type_name != "null", error.reason, error.path))
+        raise MismatchError(*max(misfits)[2:]) if misfits else expected("nothing", wanted)
+
     def _record(self, schema: AvroSchema, shown: dict[str, Any], wanted: Any) -> bool:
         if not isinstance(wanted, dict):
             raise expected(schema.full_name, wanted)
@@ -57,10 +89,7 @@ class Matcher:
 
     def _container_in_union(self, union: AvroSchema, stored: Reading, wanted: Any) -> bool:
         readings = [Reading(branch, wanted) for branch in union.branches if _may_hold(branch, wanted)]
-        if named := named_branch(union, wanted):
-            readings.append(Reading(named, wanted[named.full_name]))
-        if pair := tuple_reading(union, wanted):
-            readings.append(pair)
+        readings += _named_readings(union, wanted)
         if not readings:
             raise expected(" or ".join(branch.full_name for branch in union.branches[:20]), wanted)
         for branch, inner in readings:
@@ -116,6 +145,13 @@ def _stored_reading(union: AvroSchema, shown: Any) -> Reading:
         return Reading(named, shown[named.full_name])
     branches = [branch for branch in union.branches if (branch.type_name == "null") == (shown is None)]
     return Reading(branches[0] if len(branches) == 1 else fitting(union, shown)[0], shown)
+
+
+def _named_readings(union: AvroSchema, wanted: Any) -> list[Reading]:
+    """Return the branch that a filter names, as `{"string": "a"}` and `("string", "a")` do, with its value."""
+    if named := named_branch(union, wanted):
+        return [Reading(named, wanted[named.full_name])]
+    return [pair] if (pair := tuple_reading(union, wanted)) else []
 
 
 def _may_hold(branch: AvroSchema, wanted: Any) -> bool:

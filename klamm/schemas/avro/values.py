@@ -87,6 +87,9 @@ class AvroCodec:
     def matches(self, data: bytes, wanted: Any) -> bool:
         return Matcher().matches(self._schema, self.read(data, is_readable=True), wanted)
 
+    def check_filter(self, wanted: Any) -> None:
+        Matcher().check(self._schema, wanted)
+
     def _serialized(self, datum: Any) -> bytes:
         if self._is_bare:
             return bytes(datum)

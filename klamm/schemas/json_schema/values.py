@@ -23,7 +23,7 @@ from referencing.exceptions import NoSuchResource, Unresolvable
 from referencing.jsonschema import specification_with
 
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
-from klamm.schemas.exact_json import decimal_of, json_bytes, read_exact, write_exact
+from klamm.schemas.exact_json import FromObject, decimal_of, json_bytes, read_exact, write_exact
 from klamm.schemas.json_matching import json_matches, read_like_python
 from klamm.schemas.json_schema.example import example
 from klamm.schemas.values import MismatchError
@@ -46,6 +46,22 @@ It is limited because the `regex` library expands a repetition into copies of th
 """
 _MAY_BACKTRACK: Final = re.compile(r"\)[*+{]|(?:[*+{][^*+{]*+){3}")
 _DIGITS_MAX: Final = 1000
+_FILTER_KEYWORDS: Final = frozenset(
+    {
+        "$ref",
+        "allOf",
+        "anyOf",
+        "type",
+        "properties",
+        "patternProperties",
+        "additionalProperties",
+        "items",
+        "prefixItems",
+    }
+)
+_SCALAR_KEYWORDS: Final = frozenset(
+    {"enum", "const", "pattern", "minLength", "maxLength", "minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum"}
+)
 _MISPLACED: Final = (TypeError, AttributeError, UnknownType)
 """The exceptions that the libraries raise for a keyword that is invalid in the schema's draft.
 
@@ -75,6 +91,7 @@ class JsonSchemaCodec:
             with suppress(*_MISPLACED):
                 self._registry = self._registry.crawl()  # once, instead of for each value
             self._validator = _counting(draft)(self._root.contents, registry=self._registry)
+            self._draft = draft
         except _MISPLACED:
             raise ValueError("it must be an object or a boolean, and its id a string") from None
 
@@ -83,15 +100,8 @@ class JsonSchemaCodec:
         return read_exact(data.decode())
 
     def write(self, value: Any, *, is_standard: bool = False) -> bytes:
-        try:
-            error = next(self._validator.iter_errors(_brief(value)), None)
-        except Unresolvable as missing:
-            raise ValueError(f"the schema refers to {missing.ref}, which is not among its references") from None
-        if error is None:
-            return json_bytes(write_exact(value))
-        while error.context:  # report the alternative that matched furthest
-            error = max(error.context, key=lambda inner: len(inner.path))
-        raise reduce(MismatchError.at, reversed(error.absolute_path), MismatchError(error.message[:300]))
+        _validate(self._validator, value)
+        return json_bytes(write_exact(value))
 
     def write_passed(self, value: Any) -> tuple[bytes, str]:
         return self.write(value), ""
@@ -100,11 +110,26 @@ class JsonSchemaCodec:
         spend(len(data) // 8)
         return json_matches(read_like_python(data.decode()), wanted)
 
+    def check_filter(self, wanted: Any) -> None:
+        _validate(_for_filters(self._draft)(self._root.contents, registry=self._registry), wanted)
+
     def example(self) -> Any:
         try:
             return example(self._root.contents, self._registry.resolver_with_root(self._root))
         except (Unresolvable, ArithmeticError, *_MISPLACED) as error:
             raise ValueError(f"the schema is not valid: {error}") from None
+
+
+def _validate(validator: Any, value: Any) -> None:
+    try:
+        error = next(validator.iter_errors(_brief(value)), None)
+    except Unresolvable as missing:
+        raise ValueError(f"the schema refers to {missing.ref}, which is not among its references") from None
+    if error is None:
+        return
+    while error.context:  # report the alternative that matched furthest
+        error = max(error.context, key=lambda inner: len(inner.path))
+    raise reduce(MismatchError.at, reversed(error.absolute_path), MismatchError(error.message[:300]))
 
 
 def _retrieve(resources: Mapping[str, Resource[Any]], address: str) -> Resource[Any]:
@@ -184,6 +209,22 @@ def _counting(draft: Any) -> Any:
     keywords = draft.VALIDATORS | {name: check for name, check in _OWN_KEYWORDS.items() if name in draft.VALIDATORS}
     counted = {name: partial(_counted, name in ("type", "$ref"), check) for name, check in keywords.items()}
     return validators.extend(draft, counted)  # type: ignore[no-untyped-call]
+
+
+@cache
+def _for_filters(draft: Any) -> Any:
+    """Return a validator that skips each keyword that a filter can fail only because it lacks some fields."""
+    checks = _counting(draft).VALIDATORS
+    kept = {name: checks[name] for name in checks.keys() & _FILTER_KEYWORDS}
+    kept |= {name: partial(_if_plain_scalar, checks[name]) for name in checks.keys() & _SCALAR_KEYWORDS}
+    if "oneOf" in checks:  # a part of a value can fit several alternatives
+        kept["oneOf"] = checks["anyOf"]
+    return validators.extend(draft, dict.fromkeys(checks) | kept)  # type: ignore[no-untyped-call]
+
+
+def _if_plain_scalar(check: Callable[..., Any], validator: Any, wanted: Any, value: Any, schema: Any) -> Any:
+    """Apply a keyword, except to an object or list, and to a time or UUID, which also matches other spellings."""
+    return [] if isinstance(value, dict | list | FromObject) else check(validator, wanted, value, schema)
 
 
 def _counted(

@@ -85,6 +85,9 @@ class ProtobufCodec:
         except Error as error:
             raise ValueError(f"the data does not match its Protobuf schema: {error}") from None
 
+    def check_filter(self, wanted: Any) -> None:
+        self.matches(b"", wanted)  # an empty message has every field, with its default
+
     def example(self) -> Any:
         return _example(self._descriptor, ())
 

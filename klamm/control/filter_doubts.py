@@ -1,0 +1,77 @@
+"""Decides from facts whether the result of a `where` can be trusted. It does no I/O.
+
+A field that no record has is normal, because a test checks for events that must not happen. It is doubtful only if the
+schemas forbid it, or if the records have the data under a nearly identical name or in another form.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+from klamm.control.filter_facts import FilterFacts, SchemaFacts, path_text
+from klamm.schemas.record_json import doubt_about_unit
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.control.record_filter import BlindSpots
+
+
+class Doubt(NamedTuple):
+    """Why a filter may have missed a record. `is_hint` says that a correct test can look the same."""
+
+    text: str
+    is_hint: bool = False
+
+
+def doubt_about_misses(
+    where: Mapping[str, Any], topic: str, total: int, blind: BlindSpots, facts: FilterFacts | None
+) -> Doubt | None:
+    """Return why a filter may have missed some of a topic's `total` records. `facts` is None if it has found some."""
+    # Once the filter has found records, their format is the topic's, and data of another kind hardly hides one more.
+    if blind.undecoded and (blind.has_structured or facts is not None):
+        return Doubt(_skipped(where, topic, total, blind))
+    if facts is None:
+        return None
+    doubts = [*_of_schemas(topic, blind, facts), *_of_terms(topic, facts)]
+    if unit := doubt_about_unit("the timestamp of where", where.get("timestamp")):
+        doubts.append(Doubt(unit, is_hint=not total))
+    return min(doubts, key=lambda doubt: doubt.is_hint, default=None)
+
+
+def _skipped(where: Mapping[str, Any], topic: str, total: int, blind: BlindSpots) -> str:
+    if blind.undecoded == total and "key" not in where:
+        return f"where cannot match any record, because no value in {topic} is JSON or has a registered schema"
+    others = f" and {blind.undecoded - 1} more" if blind.undecoded > 1 else ""
+    return (
+        f"where has skipped {blind.first_undecoded}{others}, which cannot be decoded as JSON or with a registered "
+        "schema; to look at the bytes, pass a function as where"
+    )
+
+
+def _of_schemas(topic: str, blind: BlindSpots, facts: FilterFacts) -> Iterator[Doubt]:
+    for part, misfit in blind.misfits.items():
+        schemas = facts.schemas.get(part, SchemaFacts())
+        if misfit and not schemas.has_other_fit:
+            # A serializer registers an event type when it first writes one, so an absent type can lack its schema.
+            text = f"where cannot match any record, because it fits no record in {topic}: {misfit}"
+            yield Doubt(text, is_hint=schemas.has_event_types)
+    for schemas in facts.schemas.values():
+        if schemas.refusal:
+            yield Doubt(f"where fits no schema of {topic}: {schemas.refusal}", is_hint=True)
+
+
+def _of_terms(topic: str, facts: FilterFacts) -> Iterator[Doubt]:
+    for term in facts.terms:
+        if term.other_form is not None and (term.hides_record or not term.matches):
+            yield Doubt(
+                f"where asks for {term.wanted!r:.80} as {path_text(term.path)}, which does not match "
+                f"{term.other_form.shown} at {term.other_form.place}; pass the value in the form that the record has",
+                is_hint=True,
+            )
+        elif (meant := term.near_names.get(term.depth)) is not None:
+            *outer, name = term.path[: term.depth + 1]
+            if name not in facts.schemas.get(str(term.path[0]), SchemaFacts()).words:
+                missing, existing = path_text((*outer, name)), path_text((*outer, meant))
+                text = f"where asks for {missing}, which no record in {topic} has; did you mean {existing}?"
+                yield Doubt(text, is_hint=True)
