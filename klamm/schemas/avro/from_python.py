@@ -128,7 +128,7 @@ class FromPython(FromJson):
         A JSON form that keeps the value's meaning, such as "12.50" for a decimal, is no misfit.
         """
         datum, meaning = self.datum(schema, value), logical.logical_type(schema)
-        if isinstance(value, FromObject) and not has_type_of(schema, value):
+        if isinstance(value, FromObject) and not has_type_of(schema, value) and _cut_off(schema, value) is value:
             conversion = f"the {type(value.source).__name__} is converted to Avro's {meaning or schema.type_name}"
             return f"{conversion}, which Confluent's serializer refuses to do; convert it yourself"
         if meaning == "decimal":
@@ -138,6 +138,30 @@ class FromPython(FromJson):
         if _is_uuid_string(schema) and not _is_uuid(value):
             return f"{value!r:.80} is not a UUID, so consumers cannot read it"
         return ""
+
+
+class CuttingTimes(FromPython):
+    """Also cuts off what a field cannot hold of a `datetime` or `time`, as Confluent's serializer does.
+
+    A string is never cut off, because its author has chosen its digits.
+    """
+
+    def datum(self, schema: AvroSchema, value: Any) -> Any:
+        return super().datum(schema, _cut_off(schema, value))
+
+    def choice(self, union: AvroSchema, value: Any) -> tuple[Reading, Any]:
+        if isinstance(value, FromObject):
+            holding = fitting(union, value)
+            cutting = [branch for branch in union.branches if _cut_off(branch, value) is not value]
+            if cutting and not any(has_type_of(branch, value) for branch in holding):
+                return Reading(cutting[0], value), self.datum(cutting[0], value)
+        return super().choice(union, value)
+
+
+def _cut_off(schema: AvroSchema, value: Any) -> Any:
+    if isinstance(value, FromObject) and (texts := as_confluent_writes(logical.logical_type(schema), value.source)):
+        return texts[0]
+    return value
 
 
 def _decimal_misfit(schema: AvroSchema, value: Any, datum: bytes) -> str:
@@ -232,6 +256,27 @@ def _zone_doubt(schema: AvroSchema, value: Any) -> str:
         f"{value} has no time zone, and is written as UTC, whereas Confluent's serializer and the timestamp argument "
         "take it as local time; give it a time zone"
     )
+
+
+def as_confluent_writes(meaning: str, source: object) -> list[str]:
+    """Return the times that a datetime or time can be stored as. The list is empty for other types.
+
+    Confluent's serializer cuts off what the field cannot hold, such as the microseconds of `datetime.now(UTC)`. It
+    takes a datetime without a zone as local time, and `produce` takes it as UTC.
+    """
+    precision = "milliseconds" if meaning.endswith("-millis") else "auto"
+    if isinstance(source, time) and meaning.startswith("time-"):
+        return [source.replace(tzinfo=None).isoformat(precision)]
+    if not isinstance(source, datetime):
+        return []
+    if meaning == "date":
+        return [source.date().isoformat()]
+    if meaning.startswith("local-timestamp"):
+        return [source.replace(tzinfo=None).isoformat(timespec=precision)]
+    if meaning.startswith("timestamp"):
+        moments = [source] if source.tzinfo else [source, as_local(source)]
+        return [moment.isoformat(timespec=precision) for moment in moments]
+    return []
 
 
 def as_local(moment: datetime) -> datetime:

@@ -14,7 +14,7 @@ from uuid import UUID
 
 from klamm.schemas.avro.schema import AvroSchema
 from klamm.schemas.exact_json import decimal_of, quantity
-from klamm.schemas.values import expected
+from klamm.schemas.values import MismatchError, expected
 
 DIGITS_MAX: Final = 1000
 _EPOCH: Final = datetime(1970, 1, 1)
@@ -128,5 +128,8 @@ def time_number(name: str, text: str) -> int:
         if len(fraction) <= digits and not moment.tzinfo and not moment.microsecond:
             return (moment - _EPOCH) // timedelta(seconds=1) * int(10**digits) + int(fraction.ljust(digits, "0"))
     except (ValueError, OverflowError):
-        pass
-    raise expected(f"a {name} such as {shown_time(name, 0)}", text)
+        fraction = ""
+    error = expected(f"a {name} such as {shown_time(name, 0)}", text)
+    if len(fraction) > digits:
+        raise MismatchError(f"{error.reason}; it holds only {digits} digits after the seconds, so truncate the time")
+    raise error

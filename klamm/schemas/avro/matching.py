@@ -5,12 +5,11 @@ Both are converted as for writing, so every form of a value finds it: `Decimal("
 
 from __future__ import annotations
 
-from datetime import datetime, time
 from typing import Any
 
 from klamm.schemas.avro import logical
 from klamm.schemas.avro.from_json import FromJson, Reading, fitting, named_branch
-from klamm.schemas.avro.from_python import FromPython, as_local, has_type_of, tuple_reading
+from klamm.schemas.avro.from_python import FromPython, as_confluent_writes, has_type_of, tuple_reading
 from klamm.schemas.avro.schema import AvroSchema
 from klamm.schemas.budget import spend
 from klamm.schemas.exact_json import FromDecimal, FromObject
@@ -49,7 +48,7 @@ class Matcher:
             self._check_union(schema, wanted)
         elif not schema.is_record and schema.of is None:
             if not (
-                isinstance(wanted, FromObject) and _as_confluent_writes(logical.logical_type(schema), wanted.source)
+                isinstance(wanted, FromObject) and as_confluent_writes(logical.logical_type(schema), wanted.source)
             ):
                 self._wanted.datum(schema, wanted)
         elif not isinstance(wanted, list if schema.type_name == "array" else dict):
@@ -115,8 +114,10 @@ class Matcher:
         try:
             reading, _ = self._wanted.choice(union, wanted)
         except MismatchError:
-            if own_branches:  # `produce` refuses a time that is too precise, but Confluent's serializer does not
+            if own_branches:  # a time that is too precise, which a serializer cuts off
                 return False
+            if isinstance(wanted, FromObject) and any(_is_cut_to_date(branch, wanted) for branch in union.branches):
+                return _is_cut_to_date(stored.branch, wanted) and self._scalar(stored.branch, stored.value, wanted)
             raise
         if reading.branch is stored.branch:
             return self._scalar(stored.branch, stored.value, wanted)
@@ -131,7 +132,7 @@ class Matcher:
             stored: Any = shown
         else:
             stored = self._stored.datum(schema, shown)
-        if isinstance(wanted, FromObject) and (texts := _as_confluent_writes(meaning, wanted.source)):
+        if isinstance(wanted, FromObject) and (texts := as_confluent_writes(meaning, wanted.source)):
             return any(stored == self._wanted.datum(schema, text) for text in texts)
         datum = self._wanted.datum(schema, wanted)
         if meaning == "decimal":  # a number has several encodings
@@ -154,28 +155,11 @@ def _named_readings(union: AvroSchema, wanted: Any) -> list[Reading]:
     return [pair] if (pair := tuple_reading(union, wanted)) else []
 
 
+def _is_cut_to_date(branch: AvroSchema, wanted: FromObject) -> bool:
+    return logical.logical_type(branch) == "date" and bool(as_confluent_writes("date", wanted.source))
+
+
 def _may_hold(branch: AvroSchema, wanted: Any) -> bool:
     if isinstance(wanted, list):
         return branch.type_name == "array"
     return branch.type_name == "map" or (branch.is_record and wanted.keys() <= branch.fields_by_name.keys())
-
-
-def _as_confluent_writes(meaning: str, source: object) -> list[str]:
-    """Return the times that a datetime or time can be stored as. The list is empty for other types.
-
-    Confluent's serializer cuts off what the field cannot hold, such as the microseconds of `datetime.now(UTC)`. It
-    takes a datetime without a zone as local time, and `produce` takes it as UTC.
-    """
-    precision = "milliseconds" if meaning.endswith("-millis") else "auto"
-    if isinstance(source, time) and meaning.startswith("time-"):
-        return [source.replace(tzinfo=None).isoformat(precision)]
-    if not isinstance(source, datetime):
-        return []
-    if meaning == "date":
-        return [source.date().isoformat()]
-    if meaning.startswith("local-timestamp"):
-        return [source.replace(tzinfo=None).isoformat(timespec=precision)]
-    if meaning.startswith("timestamp"):
-        moments = [source] if source.tzinfo else [source, as_local(source)]
-        return [moment.isoformat(timespec=precision) for moment in moments]
-    return []

@@ -22,7 +22,7 @@ from fastavro.write import LOGICAL_WRITERS
 
 from klamm.schemas.avro import logical
 from klamm.schemas.avro.from_json import BRANCH, FromJson, branch_name, fitting, named_branch
-from klamm.schemas.avro.from_python import FromPython
+from klamm.schemas.avro.from_python import CuttingTimes
 from klamm.schemas.avro.matching import Matcher
 from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
@@ -75,7 +75,7 @@ class AvroCodec:
         return self._serialized(FromJson("either" if is_standard else "number").datum(self._schema, value))
 
     def write_passed(self, value: Any) -> tuple[bytes, str]:
-        converter = FromPython()
+        converter = CuttingTimes()
         data = self._serialized(converter.datum(self._schema, value))
         if self._is_bare and isinstance(value, str) and not value.isascii():
             return (
