@@ -6,7 +6,9 @@ import asyncio
 import contextlib
 import sys
 from collections.abc import Callable
-from contextvars import ContextVar
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar, copy_context
+from functools import partial
 from typing import Any, Final, TypeVar
 
 R = TypeVar("R")
@@ -72,19 +74,33 @@ async def in_background(function: Callable[[], R], *, is_cleanup: bool = False) 
     cancellation = Cancellation()
     try:
         if _is_in_asyncio():
-            if is_cleanup:
-                return await asyncio.shield(asyncio.to_thread(function))
-            return await asyncio.to_thread(cancellation.run, function)
+            return await _on_own_thread(function if is_cleanup else partial(cancellation.run, function), is_cleanup)
         if (trio := _running_trio()) is None:
             return function()
         with trio.CancelScope(shield=is_cleanup):
             # trio 0.23 renamed the argument.
             name = "abandon_on_cancel" if hasattr(trio.from_thread, "check_cancelled") else "cancellable"
-            result: R = await trio.to_thread.run_sync(cancellation.run, function, **{name: True})
+            limiter = trio.CapacityLimiter(1)  # the default one is the application's
+            result: R = await trio.to_thread.run_sync(cancellation.run, function, limiter=limiter, **{name: True})
         return result
     except BaseException as error:
         if not isinstance(error, Exception):
             cancellation.cancel()
+        raise
+
+
+async def _on_own_thread(function: Callable[[], R], is_shielded: bool) -> R:
+    """Like `asyncio.to_thread`, but leave the few threads of the loop's default executor to the application."""
+    __tracebackhide__ = True
+    loop, executor = asyncio.get_running_loop(), ThreadPoolExecutor(1, "klamm-aio")
+    result = loop.run_in_executor(executor, copy_context().run, function)
+    executor.shutdown(wait=False)
+    try:
+        return await (asyncio.shield(result) if is_shielded else result)
+    except asyncio.CancelledError:
+        # `asyncio.run` waits for the default executor, and must not return while a cluster is still stopping.
+        with contextlib.suppress(RuntimeError):  # that executor has been shut down
+            loop.run_in_executor(None, executor.shutdown)
         raise
 
 
