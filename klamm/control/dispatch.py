@@ -14,7 +14,7 @@ from klamm.control.arguments import checked_arguments, doubts_about_times, durat
 from klamm.control.declarations import CONTROLS, RuleKeys
 from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError, ControlTimeoutError, Warned
 from klamm.control.tracking.ledger import Ledger
-from klamm.control.tracking.timeline import add_control
+from klamm.control.tracking.timeline import Timeline, add_control
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
@@ -86,6 +86,8 @@ async def run_control(
     cluster.singleton(Ledger).add_control(name, checked, result)
     if name == "wait":
         add_control(cluster, name, given)
+    elif name in ("reset", "restore"):  # the next test begins
+        cluster.singleton(Timeline).ended.clear()
     elif name == "note" and "topic" in given:
         await _remember_failure(cluster, began_ms)
     return Warned(result, call.warnings, call.hints) if call.warnings or call.hints else result
@@ -108,6 +110,8 @@ async def _run(call: ControlCall, name: str, function: Callable[[ControlCall], A
     except TimeoutError:
         missing = call.missing
         reason = call.silence if missing is None else missing.reason
+        if name in ("wait", "records"):
+            reason += cluster.singleton(Timeline).ended_text()
         message = f"timed out after {call.timeout_s:g} s: {reason}"
         raise ControlTimeoutError(TIMED_OUT, message, missing and missing.saw, prefix=f"{name} ") from None
     except KafkaError as error:

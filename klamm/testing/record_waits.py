@@ -10,6 +10,7 @@ from typing import Any, Final
 from klamm.control.arguments import CONVERTERS, duration_ms
 from klamm.control.errors import NOT_FOUND, TIMED_OUT, ClusterError, ControlError, ControlTimeoutError
 from klamm.control.topic_data.records import shortage
+from klamm.control.tracking.timeline import ENDED_INTRO
 from klamm.system import real_time
 from klamm.testing.doubts import warn
 from klamm.testing.threads import on_cancel
@@ -78,5 +79,7 @@ def matching_records(control: Callable[..., Any], arguments: Mapping[str, Any], 
     topic = reading["topic"]
     reason = missing or shortage(topic, len(matching), wanted, (len(records), records[-1] if records else None))
     message = f"records timed out after {timeout_s:g} s: {reason}"
-    control("note", text=message, topic=topic)
+    noted: str = control("note", text=message, topic=topic)["text"]
+    if ENDED_INTRO not in message and ENDED_INTRO in noted:
+        message += noted[noted.index(ENDED_INTRO) :]
     raise ControlTimeoutError(TIMED_OUT, message, {"topic": topic, "records": len(matching)})

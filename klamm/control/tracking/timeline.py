@@ -31,6 +31,11 @@ WAITS: Final = frozenset({"wait", "records", "offsets", "note"})
 """The controls whose failure the report explains. A note can stand for a wait in the test's own process."""
 _NEVER_LISTED: Final = frozenset({"report", "note", "recheck"})
 _CLEANUPS: Final = frozenset({"clear", "recover", "reset", "restore"})
+_STARTS, _ENDED, _STOPPED = " starts", " has ended without an error", "the test stops "
+"""The phrases that all packages put around an application's name in their notes."""
+_ENDED_MAX: Final = 3
+ENDED_INTRO: Final = "; note that "
+"""Separates a timeout's reason from the applications that have ended."""
 
 
 class _ShortRepr(reprlib.Repr):
@@ -150,6 +155,24 @@ class Timeline:
         """The time of the last reset."""
         self.has_moved_on = True
         """Whether the test has done anything but clean up since a wait has timed out."""
+        self.ended: dict[str, str] = {}
+        """The note of each application that has ended by itself, by its name, until the test stops or restarts it."""
+
+    def follow_applications(self, text: str, *, has_ended: bool) -> None:
+        """Update `ended` from the text of a note."""
+        if has_ended:
+            self.ended[text.removesuffix(_ENDED)] = text
+            if len(self.ended) > _KEPT:
+                del self.ended[next(iter(self.ended))]
+        elif text.endswith(_STARTS):
+            self.ended.pop(text.removesuffix(_STARTS), None)
+        elif text.startswith(_STOPPED):
+            self.ended.pop(text.removeprefix(_STOPPED), None)
+
+    def ended_text(self) -> str:
+        """Return the end of a timeout's message, which names the applications that have ended, or ""."""
+        texts = [f"{text:.200}" for text in list(self.ended.values())[-_ENDED_MAX:]]
+        return ENDED_INTRO + ", and ".join(texts) if texts else ""
 
 
 def add_control(
@@ -197,12 +220,18 @@ async def note(
     has_ended: bool = False,
     event: Event | None = None,
 ) -> results.TimelineEntry:
+    timeline = call.cluster.singleton(Timeline)
     if not is_recorded:
         if output is not None:
             raise ControlError(BAD_ARGUMENT, "output has no effect with is_recorded=false: pass it as the text")
-        return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": redact(text[-_OUTPUT_MAX:])}
+        text = redact(text[-_OUTPUT_MAX:])
+        if text.startswith(_STOPPED):  # the application had ended, so the timeline needs no line for its stop
+            timeline.follow_applications(text, has_ended=False)
+        return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": text}
     # An adapter for version 0.2 of the Java, Node and Go packages, which send this phrase instead of `has_ended`.
-    has_ended |= text.endswith("has ended without an error")
+    has_ended |= text.endswith(_ENDED.lstrip())
+    timeline.follow_applications(redact(text[:_TEXT_MAX]), has_ended=has_ended)
+    ending = timeline.ended_text() if topic else ""
     if output and output.strip():
         from klamm.control.tracking.crash_output import quote
 
@@ -210,12 +239,12 @@ async def note(
     entry = Entry(
         call.cluster.clock.time_ms(),
         "note",
-        redact(text[: 2 * _TEXT_MAX])[:_TEXT_MAX],
+        redact(text[: 2 * _TEXT_MAX])[: _TEXT_MAX - len(ending)] + ending,
         control="note",
         topic=topic,
         status=TIMED_OUT if topic else None,  # it stands for a wait in the test's own process
         is_cause=is_cause,
         event=Event.ENDED if has_ended else event,
     )
-    call.cluster.singleton(Timeline).entries.append(entry)
+    timeline.entries.append(entry)
     return {"time": entry.time, "kind": entry.kind, "text": entry.text}

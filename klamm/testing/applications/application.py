@@ -37,6 +37,9 @@ class Listener(Protocol):
     def started(self, application: Application) -> None:
         """Watch an application that has been started or restarted."""
 
+    def dismissed(self, name: str) -> None:
+        """Note that the test has stopped an application that had ended by itself, so that no timeout names it."""
+
     def stopped(self) -> None:
         """Note that the test has stopped an application, which explains the departures of consumers until now."""
 
@@ -139,6 +142,8 @@ class Application:
                 self.kill()
             hint = launch.hint if self._ask_to_stop is None else "its stop function has not made it return"
             raise ApplicationError(f"{self._name} did not stop within {timeout_s:g} s: {hint}")
+        if launch.error is None and not launch.is_stopping:
+            self._listener.dismissed(self._name)
         if was_running:
             self._listener.stopped()
         elif self._stop_status and launch.stop_status is None and not launch.is_stopping:

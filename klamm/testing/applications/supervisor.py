@@ -115,6 +115,10 @@ class Supervisor:
         with contextlib.suppress(ClusterError):  # the cluster has stopped
             self._control("note", text=text, is_cause=is_cause, output=output or None, has_ended=has_ended)
 
+    def dismissed(self, name: str) -> None:
+        with contextlib.suppress(ClusterError):  # the cluster has stopped
+            self._control("note", text=f"the test stops {name}".encode(errors="replace").decode(), is_recorded=False)
+
     def stopped(self) -> None:
         self._last_stop_ms = real_time.time_ns() // 1_000_000
 
