@@ -103,8 +103,17 @@ class Application:
 
     @property
     def output(self) -> str:
-        """What a command has printed since its latest start, on standard output and standard error."""
-        return self._command("output").output
+        """What a command has printed since its latest start, on standard output and standard error.
+
+        At least the last ten million characters are kept. If earlier ones are missing, reading this gives a warning.
+        """
+        __tracebackhide__ = True
+        command = self._command("output")
+        output = command.output
+        if command.is_output_cut:
+            way_out = "To search all of it, let the command print less, or write to a file"
+            warn(f"the output of {self._name} lacks its beginning, because it is too long. {way_out}", may_raise=False)
+        return output
 
     @property
     def pid(self) -> int:

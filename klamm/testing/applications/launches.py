@@ -9,7 +9,6 @@ import sys
 import threading
 import traceback
 from abc import ABC, abstractmethod
-from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -21,10 +20,10 @@ from klamm.system.process_tree import ProcessTree
 from klamm.system.processes import status_text
 from klamm.testing.applications import shutdowns
 from klamm.testing.applications.interrupts import exception_in_thread, interrupt_event_loop, raise_in_thread
+from klamm.testing.applications.output import Output
 from klamm.testing.applications.shutdowns import INTERRUPTIONS, Shutdown
 
 OnEnd = Callable[["Launch"], None]
-_OUTPUT_CHUNKS: Final = 5000
 _KILLED_STATUSES: Final = frozenset({1} if sys.platform == "win32" else {-9, 137})
 _SHOWN_LINES: Final = 20
 _COPIED_MAX: Final = 100_000
@@ -285,7 +284,7 @@ class CommandLaunch(Launch):
         self._copies_output = copies_output
         with contextlib.nullcontext() if to_file is None else to_file.open("wb") as stdout:
             self.processes = ProcessTree(command, environment, directory, stdout)
-        self._chunks = deque[str](maxlen=_OUTPUT_CHUNKS)
+        self._output = Output()
         self._copying = threading.Thread(target=self._copy_output, name="klamm-application", daemon=True)
         self._is_killed = False
         self._printed = self._printed_before_stop = 0
@@ -295,11 +294,15 @@ class CommandLaunch(Launch):
 
     @property
     def output(self) -> str:
-        return "".join(self._chunks.copy())
+        return self._output.text
+
+    @property
+    def is_output_cut(self) -> bool:
+        return self._output.dropped > 0
 
     @property
     def output_end(self) -> str:
-        return self.output[-_COPIED_MAX:]
+        return self._output.recent[-_COPIED_MAX:]
 
     def last_lines(self) -> list[str]:
         """Return the end of the output for an error message, with secrets hidden."""
@@ -317,7 +320,7 @@ class CommandLaunch(Launch):
         for text in self.processes.read_output():
             is_copied = self._copies_output and self._printed < _COPIED_MAX
             self._printed += len(text)
-            self._chunks.append(text)
+            self._output.add(text)
             if is_copied:
                 with contextlib.suppress(OSError, ValueError):  # pytest has closed its capture, or it is not UTF-8
                     sys.stdout.write(text)
@@ -339,7 +342,7 @@ class CommandLaunch(Launch):
         self._end()
 
     def _judge_shutdown(self, was_stopping: bool) -> None:
-        output = self.output
+        output = self._output.recent
         stopped_at = max(len(output) - (self._printed - self._printed_before_stop), 0)
         after = output[stopped_at:]
         was_killed = self._is_killed and self.result in _KILLED_STATUSES
