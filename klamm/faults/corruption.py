@@ -32,6 +32,7 @@ class _Target(NamedTuple):
     item: Item
     partition: Any
     position: int
+    last_offset: int
 
 
 class FetchedBatches:
@@ -54,10 +55,11 @@ class FetchedBatches:
         for topic in self._response.responses:
             for partition in topic.partitions:
                 batches = _acquired(partition) if api.key == apis.SHARE_FETCH else _not_aborted(partition)
-                position = next((at for at, header in batches if header.record_count and not header.is_control), None)
-                if position is not None:
-                    item = Item(group, None, topic_of(topic, names), partition.partition_index)
-                    self._targets.append(_Target(item, partition, position))
+                for position, header in batches:
+                    if header.record_count and not header.is_control:
+                        item = Item(group, None, topic_of(topic, names), partition.partition_index)
+                        self._targets.append(_Target(item, partition, position, header.last_offset))
+                        break
 
     @property
     def items(self) -> list[Item]:
@@ -68,12 +70,16 @@ class FetchedBatches:
         """Return the rules that match a partition with records."""
         return [Candidate(rule, None) for rule in rules if any(map(rule.matches_item, self.items))]
 
+    def last_offsets(self, rule: Rule) -> dict[Item, int]:
+        """Return the last offset of each batch that a rule corrupts, by its partition."""
+        return {target.item: target.last_offset for target in self._targets if rule.matches_item(target.item)}
+
     def corrupted(self, rule: Rule) -> list[RecordBytes]:
         """Return the frame with one corrupt batch in each partition that the rule matches.
 
         The first chunk is the header. Records are chunks of their own, so that the request log can shorten them.
         """
-        for item, partition, position in self._targets:
+        for item, partition, position, _ in self._targets:
             if rule.matches_item(item):
                 records = bytearray(partition.records)
                 records[position + CRC_AT] ^= 0xFF

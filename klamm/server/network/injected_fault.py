@@ -19,6 +19,7 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.steps import waited
 from klamm.server.fetching.follower_fetch import end_waiting_fetches
 from klamm.server.network.request_counts import follower_id_of, is_node
+from klamm.server.network.unchecked_batches import UncheckedBatches
 from klamm.server.topic_listing import ImageNames
 from klamm.tuples import NamedTuple
 
@@ -117,6 +118,7 @@ class BrokerFaults:
         self.stalled = WeakKeyDictionary["Connection", "dict[int, Rule]"]()
         """Connection -> API key -> the rule that has dropped or held the latest request of that API."""
         self.registry_rules: list[Rule] = []
+        self.unchecked = UncheckedBatches(broker)
         self._rules = RuleSet((), broker.entropy, ImageNames(broker), FetchSessionTracker(self._session))
         self._states: dict[Rule, _State] = {}
         self._holds: dict[str, Collection[int] | None] = {}
@@ -296,9 +298,9 @@ class BrokerFaults:
         request = request._replace(message=match.request or message)
         return InjectedFault(self, [each.rule for each in applied], request, items, connection)
 
-    def corrupted(self, connection_id: int, request: _Request, chunks: Encoded) -> Work[Encoded]:
+    def corrupted(self, connection: Connection, request: _Request, chunks: Encoded) -> Work[Encoded]:
         """Return an encoded response, with corrupt batches if a rule with `do=corrupt` applies."""
-        if not (corrupting := self._rules.corrupting(connection_id, request, self.broker.node_id)):
+        if not (corrupting := self._rules.corrupting(connection.id, request, self.broker.node_id)):
             return chunks
         batches = FetchedBatches(request, memoryview(b"".join(chunks))[_SIZE_BYTES:], ImageNames(self.broker))
         text = request_text(request.api_key, request.version, request.client_id, self.broker.node_id, batches.items)
@@ -309,7 +311,9 @@ class BrokerFaults:
         applied = (yield from waited(self.decide(candidates, lambda: text))) if candidates else []
         if not applied:
             return chunks
-        header, *body = batches.corrupted(applied[0].rule)
+        header, *body = batches.corrupted(rule := applied[0].rule)
+        if request.api_key == apis.FETCH:
+            self.unchecked.watch(connection, rule.id, batches.last_offsets(rule))
         # The request log finds a response's correlation id in its first chunk.
         return [(len(header) + sum(map(len, body))).to_bytes(_SIZE_BYTES) + header, *body]
 
@@ -421,7 +425,7 @@ class InjectedFault:
         """Apply the fault to the encoded response, and return the chunks that the client gets."""
         rule = self._rule
         if rule is None and self._connection is not None:
-            return (yield from self._faults.corrupted(self._connection.id, self._request, chunks))
+            return (yield from self._faults.corrupted(self._connection, self._request, chunks))
         if rule is not None and rule.side == rules.RESPONSE and (chunks or rule.do == rules.RUN):
             return (yield from self._sent(rule, chunks))
         return chunks
