@@ -766,14 +766,15 @@ class Cluster(Controls["testing.Fault"]):
 
     def _run_control(self, name: str, arguments: dict[str, Any]) -> Any:
         __tracebackhide__ = True
-        from klamm.testing.faults import Fault
+        from klamm.testing.handles import Snapshot, plain_argument
 
         if name == "reset":
             keep = testing.hook.reset_keeps if arguments.get("keep") is None else arguments["keep"]
             arguments["keep"] = list(keep) if isinstance(keep, Collection) and not isinstance(keep, str) else keep
-        result = self.control(
-            name, **{key: each.id if isinstance(each, Fault) else each for key, each in arguments.items()}
-        )
+        result = self.control(name, **{key: plain_argument(self, name, each) for key, each in arguments.items()})
+        if name == "snapshot":
+            result = Snapshot(result)
+            result.owner = id(self)
         if name in ("reset", "restore"):
             for watcher in testing.hook.watchers:
                 watcher.was_reset(self)
