@@ -14,7 +14,7 @@ from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.existence import is_known
 from klamm.control.names import misspelling_of
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.tracking.group_events import group_events
+from klamm.control.tracking.group_events import group_events, has_dropped_events
 from klamm.control.tracking.member_tracker import tracker_of
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
 from klamm.kproto import errors
@@ -55,6 +55,8 @@ async def events(call: ControlCall, *, group: str | None, unasked_since: float |
         await let_consumers_close(call.cluster, 1000 * call.timeout_s)
         return await unasked_departures(call.cluster, await group_events(call.cluster, group), unasked_since)
     rows = await group_events(call.cluster, group)
+    if await has_dropped_events(call.cluster):
+        call.hints.append("events: the list may lack its beginning, because the brokers keep only the latest events")
     if group is not None and not rows:
         known = {row["group"] for row in await group_events(call.cluster, None)}
         if group in known:  # its first event has arrived between the two reads

@@ -18,9 +18,11 @@ class SavedEvents:
 
     def __init__(self) -> None:
         self.rows: deque[results.GroupEvent] = deque(maxlen=_SAVED_MAX)
+        self.is_cut = False
 
     async def forget(self, call: ControlCall) -> None:
         self.rows.clear()
+        self.is_cut = False
 
 
 async def save_events(cluster: ControlledCluster, node: ControlledNode) -> None:
@@ -28,6 +30,7 @@ async def save_events(cluster: ControlledCluster, node: ControlledNode) -> None:
     saved = cluster.singleton(SavedEvents)
     cluster.on_reset["events"] = saved.forget
     saved.rows += await node.call(_events, [None])
+    saved.is_cut |= len(saved.rows) == _SAVED_MAX or await node.call(_is_full, ())
 
 
 async def group_events(cluster: ControlledCluster, group_id: str | None) -> list[results.GroupEvent]:
@@ -36,6 +39,15 @@ async def group_events(cluster: ControlledCluster, group_id: str | None) -> list
     for of_broker in await cluster.run_even_if_paused(_events, group_id):
         rows += of_broker
     return sorted(rows, key=lambda row: row["time"])
+
+
+async def has_dropped_events(cluster: ControlledCluster) -> bool:
+    """Return whether a buffer of events is full, so that its oldest ones are gone."""
+    return cluster.singleton(SavedEvents).is_cut or any(await cluster.run_even_if_paused(_is_full))
+
+
+def _is_full(context: NodeContext) -> bool:
+    return context.broker.has_groups and context.broker.groups.events.is_full
 
 
 def _events(context: NodeContext, group_id: str | None) -> list[results.GroupEvent]:

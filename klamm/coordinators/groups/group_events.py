@@ -76,6 +76,10 @@ class GroupEvents:
             held = ()
         self._events.append((self.last, self._clock.time_ms(), group_id, kind, text, member_id, client_id, epoch, held))
 
+    @property
+    def is_full(self) -> bool:
+        return len(self._events) == self._events.maxlen
+
     def clear(self) -> None:
         self._events.clear()
 
