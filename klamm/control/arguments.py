@@ -14,6 +14,7 @@ from typing import Any, Final, get_args
 
 from klamm.control.declarations import GroupType, KeptKind, NodeAction, TransactionState
 from klamm.control.errors import BAD_ARGUMENT, ControlError
+from klamm.control.units import doubt_about_seconds, refusal_of_during
 from klamm.system.durations import DURATIONS, parse_duration_ms
 
 _INT_MAX: Final = (1 << 63) - 1
@@ -60,6 +61,19 @@ def doubts_about_times(parameters: Sequence[inspect.Parameter], given: Mapping[s
     from klamm.schemas.record_json import doubt_about_unit
 
     return [doubt for name in names if (doubt := doubt_about_unit(name, given.get(name)))]
+
+
+def hints_about_units(parameters: Sequence[inspect.Parameter], arguments: Mapping[str, Any]) -> list[str]:
+    """Return a hint for each duration that is in seconds, and seems to have milliseconds."""
+    names = ["timeout", *(each.name for each in parameters if each.annotation.startswith("Duration"))]
+    return [doubt for name in names if (doubt := doubt_about_seconds(name, arguments.get(name)))]
+
+
+def _duration(name: str, value: object) -> int:
+    total_ms = duration_ms(name, value)
+    if name == "during" and (refusal := refusal_of_during(value)):
+        raise ControlError(BAD_ARGUMENT, refusal)
+    return total_ms
 
 
 def _string(name: str, value: object) -> str:
@@ -193,7 +207,7 @@ CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
     "str": _string,
     "int": _whole_number,
     "bool": _boolean,
-    "Duration": duration_ms,
+    "Duration": _duration,
     "Settings": _settings,
     "Keep": _kept_kinds,
     "NodeAction": partial(_one_of, get_args(NodeAction)),

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from klamm.control.arguments import checked_arguments, doubts_about_times, duration_ms
+from klamm.control.arguments import checked_arguments, doubts_about_times, duration_ms, hints_about_units
 from klamm.control.declarations import CONTROLS, RuleKeys
 from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError, ControlTimeoutError, Warned
 from klamm.control.tracking.ledger import Ledger
@@ -76,6 +76,7 @@ async def run_control(
     call = cluster.new_call(timeout_s)
     call.has_default_timeout = arguments.get("timeout") is None
     call.warnings += [f"{name}: {doubt}" for doubt in doubts_about_times(CONTROLS[name].parameters, given)]
+    call.hints += [f"{name}: {doubt}" for doubt in hints_about_units(CONTROLS[name].parameters, arguments)]
     try:
         result = await _run(call, name, partial(function, **checked))
     except ControlError as error:

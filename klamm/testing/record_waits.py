@@ -11,6 +11,7 @@ from klamm.control.arguments import CONVERTERS, duration_ms
 from klamm.control.errors import NOT_FOUND, TIMED_OUT, ClusterError, ControlError, ControlTimeoutError
 from klamm.control.topic_data.records import shortage
 from klamm.control.tracking.timeline import ENDED_INTRO
+from klamm.control.units import doubt_about_seconds
 from klamm.system import real_time
 from klamm.testing.doubts import warn
 from klamm.testing.threads import on_cancel
@@ -55,13 +56,15 @@ def matching_records(control: Callable[..., Any], arguments: Mapping[str, Any], 
     predicate, count, timeout = reading.pop("where"), reading.pop("count", None), reading.pop("timeout", None)
     wanted: Any = 1 if count is None else CONVERTERS["int"]("count", count)
     timeout_s = duration_ms("timeout", default_timeout_s if timeout is None else timeout) / 1000
+    if doubt := doubt_about_seconds("timeout", timeout):
+        warn(f"records: {doubt}", may_raise=False)
     deadline, cancelled = real_time.monotonic() + timeout_s, threading.Event()
     on_cancel(cancelled.set)
     verdicts: dict[tuple[int, int, int], bool] = {}
     while True:
         began, missing, records = real_time.monotonic(), "", []
         try:
-            records = control("records", **reading, timeout=timeout_s)
+            records = control("records", **reading, timeout=f"{timeout_s:.3f}s")
         except ControlError as error:
             if error.status != NOT_FOUND or not wanted:  # the application may still create the topic
                 raise

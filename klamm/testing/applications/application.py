@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, Self
 from klamm import testing
 from klamm.control.arguments import duration_ms
 from klamm.control.errors import ApplicationError
+from klamm.control.units import doubt_about_seconds
 from klamm.system import real_time
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd
 from klamm.testing.doubts import warn, warn_if_caught
@@ -133,7 +134,7 @@ class Application:
         if it does not end in time. The default `timeout` is the `stop_timeout` of `run`.
         """
         __tracebackhide__ = True
-        timeout_s = self._stop_timeout_s if timeout is None else duration_ms("timeout", timeout) / 1000
+        timeout_s = self._stop_timeout_s if timeout is None else _seconds(timeout)
         for watcher in testing.hook.watchers:
             watcher.before_stop(self)
         self._look_for_crash(min(_CLEANUP_S, timeout_s))
@@ -198,7 +199,7 @@ class Application:
         """
         __tracebackhide__ = True
         self._check_can_wait("wait")
-        if not self._launch.ended.wait(timeout_s := duration_ms("timeout", timeout) / 1000):
+        if not self._launch.ended.wait(timeout_s := _seconds(timeout)):
             raise ApplicationError(f"{self._name} is still running after {timeout_s:g} s")
         self.raise_crash()
         return self._launch.result
@@ -307,6 +308,13 @@ class Application:
     async def __aexit__(self, kind: object, error: BaseException | None, trace: TracebackType | None) -> None:
         __tracebackhide__ = True
         await in_background(partial(self.__exit__, kind, error, trace), is_cleanup=True)
+
+
+def _seconds(timeout: Duration) -> float:
+    __tracebackhide__ = True
+    if doubt := doubt_about_seconds("timeout", timeout):
+        warn(doubt, may_raise=False)
+    return duration_ms("timeout", timeout) / 1000
 
 
 def _is_skip(error: BaseException) -> bool:
