@@ -24,6 +24,7 @@ from klamm.control.engine_interface import RuleMisses
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.timeline import Entry
+from klamm.control.units import doubt_about_delay
 from klamm.faults import rules
 from klamm.faults.items import Item
 from klamm.faults.rule_set import Candidate, decide
@@ -82,6 +83,8 @@ async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> results.AddedR
     ledger = call.cluster.singleton(FaultLedger)
     if len(ledger.active) >= _RULES_MAX:
         raise ControlError(CONFLICT, f"there are {_RULES_MAX} fault rules already: clear some")
+    if doubt := doubt_about_delay(keys.get("ms")):
+        call.hints.append(f"fault: {doubt}")
     ledger.add(rule)
     await ledger.install(call.cluster)
     if rule.followers is not None:
@@ -130,6 +133,7 @@ async def clear(call: ControlCall, *, id: int | None) -> results.ClearedRules:
     if any(map(ledger.runs.is_running, chosen)):
         call.waits_for("the rule is removed, but its control is still running")
         await ledger.runs.end(chosen, is_reset=False)
+    await _hint_at_unchecked(call, chosen)
     return {"hits": sum(rule.applied for rule in chosen), "rules": [ledger.describe(rule) for rule in chosen]}
 
 
@@ -163,7 +167,20 @@ async def wait_for_hits(call: ControlCall, fault_id: int, hits: int) -> results.
         unfinished = f", of which {underway} still lack {lacking}" if underway else ""
         raise NotYet(state["text"] + unfinished, state)
 
-    return await call.retry(attempt)
+    state = await call.retry(attempt)
+    await _hint_at_unchecked(call, [rule])
+    return state
+
+
+async def _hint_at_unchecked(call: ControlCall, chosen: Sequence[Rule]) -> None:
+    """Add a hint for each `corrupt` rule whose hit a consumer has not noticed."""
+    for rule in chosen:
+        if rule.do == rules.CORRUPT and rule.applied:
+            for text in list(filter(None, await call.cluster.run_even_if_paused(_take_unchecked, rule.id)))[:1]:
+                call.hints.append(
+                    f"fault {rule.id} ({rule.name}) had no effect: {text}. librdkafka, and so confluent-kafka, checks "
+                    "CRCs only with check.crcs=true"
+                )
 
 
 async def adopt(cluster: ControlledCluster, given: Sequence[StartupRule]) -> None:
@@ -481,6 +498,12 @@ def _exchange(
 def _resume(context: NodeContext, pause_id: _PauseId) -> None:
     if (reply := context.singleton(_Undecided).paused.pop(pause_id, None)) is not None:
         reply.resolve(None)
+
+
+def _take_unchecked(context: NodeContext, rule_id: int) -> str:
+    if not isinstance(context, NodeContext):  # Kafka's proxy does not follow the consumer
+        return ""
+    return faults_of(context.broker).unchecked.take(rule_id)
 
 
 def _is_following(context: NodeContext, rule: Rule) -> bool:
