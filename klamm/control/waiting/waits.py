@@ -24,10 +24,10 @@ from klamm.control.engine_interface import PartitionReader
 from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ControlError, NotYet
 from klamm.control.names import is_clear_typo, misspelling_of, partition_names
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.topic_data.settlements import hint_at_dropped
 from klamm.control.tracking.consumers import former_topics, has_looked_up_end
 from klamm.control.tracking.fetches import fetched_since, watch_fetches
 from klamm.control.tracking.member_tracker import tracker_of
+from klamm.control.waiting.dropped_records import hint_at_dropped
 from klamm.control.waiting.lag import Lag, explanations, lags_of
 from klamm.control.waiting.partitions import awaited_partitions, partitions_anywhere
 from klamm.control.waiting.record_counts import check_max_records, wait_for_records

@@ -1,0 +1,45 @@
+"""The hint that a share group has no lag only because the broker has dropped its records."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING
+
+from klamm.control.tracking.settlement_logs import SavedSettlements, collect_settlements, topic_names
+from klamm.system.humanize import counted
+
+if TYPE_CHECKING:
+    from klamm.control.call import ControlCall
+    from klamm.kproto.request import TopicPartition
+
+
+async def hint_at_dropped(call: ControlCall, group_id: str, partitions: Collection[TopicPartition]) -> None:
+    """Add a hint if records of these partitions have run out of delivery attempts. Raises KafkaError.
+
+    Each record is reported once, and not after `settlements` has listed it. A record that goes to the group's
+    dead-letter topic is not lost, and gets no hint.
+    """
+    if "settlements" not in call.cluster.repeated:  # Apache Kafka does not record them
+        return
+    rows, _ = await collect_settlements(call.cluster, group_id, ["dropped"])
+    if not (rows := [row for row in rows if not row.is_dead_letter]):
+        return
+    names = await call.run_on_any_broker(topic_names, {row.key.topic_id for row in rows})
+    known_drops, wanted = call.cluster.singleton(SavedSettlements).known_drops, set(partitions)
+    new = {
+        (row.key, offset): row.deliveries
+        for row in rows
+        if (names.get(row.key.topic_id), row.key.partition) in wanted
+        for offset in row.offsets
+        if (row.key, offset) not in known_drops
+    }
+    if not new:
+        return
+    known_drops.update(new)
+    (key, offset), deliveries = next(iter(new.items()))
+    others = f", and {len(new) - 1} more" if len(new) > 1 else ""
+    call.hints.append(
+        f"wait: share group {group_id} has not accepted all records. The broker has dropped offset {offset} of "
+        f"{names[key.topic_id]}-{key.partition} after {counted(deliveries, 'delivery attempt')}{others}. "
+        "The control settlements shows each record's outcome"
+    )
