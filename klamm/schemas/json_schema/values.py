@@ -219,7 +219,7 @@ def _for_filters(draft: Any) -> Any:
     kept |= {name: partial(_if_plain_scalar, checks[name]) for name in checks.keys() & _SCALAR_KEYWORDS}
     if "oneOf" in checks:  # a part of a value can fit several alternatives
         kept["oneOf"] = checks["anyOf"]
-    return validators.extend(draft, dict.fromkeys(checks) | kept)  # type: ignore[no-untyped-call]
+    return validators.extend(draft, dict.fromkeys(checks, lambda *_: ()) | kept)  # type: ignore[no-untyped-call]
 
 
 def _if_plain_scalar(check: Callable[..., Any], validator: Any, wanted: Any, value: Any, schema: Any) -> Any:

@@ -148,7 +148,8 @@ def test_a_json_schema_forbids_fields_and_values_but_requires_none(cluster, topi
         properties = {"id": {"type": "integer"}, "kind": {"const": kind}, **others}
         return {"properties": properties, "required": list(properties), "additionalProperties": False}
 
-    register(cluster, f"{topic}-value", {"oneOf": [event("made"), event("lost", kinds={"type": "string"})]}, "JSON")
+    schema = {"required": ["id"], "oneOf": [event("made"), event("lost", kinds={"type": "string"})]}
+    register(cluster, f"{topic}-value", schema, "JSON")
     for _ in ("an empty topic", "a topic with a record"):
         assert "fits no schema" in hint(cluster, topic, value={"kind": "MADE"})
         assert "no property 'reason'" in hint(cluster, topic, value={"reason": "x"})
