@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import struct
 import sys
@@ -45,7 +46,7 @@ def probe(inputs: Inputs) -> dict[str, Any]:
         cluster.create_topic("orders", 2)
         cluster.produce("orders", records=list(_ORDERS), partition=0, timestamp=1700000000000)
         for where in _ORDER_FILTERS:
-            results[f"where orders {where}"] = _outcome("found", partial(_search, cluster, "orders", where))
+            results[f"where orders {where}"] = _found(cluster, "orders", where)
     return results
 
 
@@ -85,6 +86,17 @@ def _outcome(name: str, call: Callable[[], Any]) -> dict[str, Any]:
     return {"is_refused": False, name: result, "warns": warns}
 
 
+def _found(cluster: Cluster, topic: str, where: Any) -> dict[str, Any]:
+    """Return the outcome of a filter. A hint does not count as a warning, because no filter makes it fail a test."""
+    outcome = _outcome("found", partial(_search, cluster, topic, where))
+    if outcome["warns"]:
+        with warnings.catch_warnings(record=True), contextlib.suppress(KlammWarning):
+            warnings.simplefilter("error", KlammWarning)
+            _search(cluster, topic, where)
+            outcome["warns"] = False
+    return outcome
+
+
 def _search(cluster: Cluster, topic: str, where: Any) -> list[int]:
     return [record.offset for record in cluster.records(topic, where=where, count=0)]
 
@@ -104,7 +116,7 @@ def _value_results(cluster: Cluster, inputs: ValueInputs) -> Results:
     for decode in (True, "json"):
         yield inputs.case("decode", decode), _outcome("records", partial(_decoded, cluster, topic, part, decode))
     for value in inputs.values:
-        yield inputs.case("where", value), _outcome("found", partial(_search, cluster, topic, {part: value}))
+        yield inputs.case("where", value), _found(cluster, topic, {part: value})
 
     def produce(value: Any) -> str:
         fields = {part: value} if inputs.schema is None else {part: value, f"{part}_schema": "latest"}
@@ -125,5 +137,5 @@ def _unusual_results(cluster: Cluster) -> Results:
             decoded = _outcome("records", partial(_decoded, cluster, topic, part, "json"))
             yield f"decode 'json' for the stored {part} {data!r}", decoded
             for value in _UNUSUAL_FILTERS:
-                found = _outcome("found", partial(_search, cluster, topic, {part: value}))
+                found = _found(cluster, topic, {part: value})
                 yield f"where {part}={value!r} on the stored {part} {data!r}", found
