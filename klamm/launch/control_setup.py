@@ -41,7 +41,6 @@ async def take_control(
     if has_controls and cluster.brokers:  # a node that is only a controller has no clients to observe
         await start_observing(cluster)
         manage_request_log(cluster)
-        await _keep_settlements(cluster)
     if plan.spec.faults:
         from klamm.control.disruptions.faults import adopt
 
@@ -72,6 +71,7 @@ async def start_observing(cluster: ControlledCluster) -> None:
     await watch_consumers(call)
     await begin_report(call)
     keep_events(call.cluster)
+    await _keep_settlements(cluster)
     await remember_metadata(call)
 
 

@@ -136,6 +136,16 @@ async def _acknowledge(worker, partition, member, acquired, began):
             worker.model.accepted[key] = ticks
 
 
+@operation("settlements", is_read=True)
+async def settlements_control(worker, _):
+    """Check that a record is dropped only at the delivery limit."""
+    result = await worker.control("settlements", group=READING, refusals=[f"group {READING} does not exist"])
+    for row in result["records"]:
+        least = _DELIVERY_LIMIT if row["outcome"] == "dropped" else 1
+        if not least <= row["deliveries"] <= _DELIVERY_LIMIT:
+            raise Violation(f"settlements lists {row}")
+
+
 @operation("AlterShareGroupOffsets", on=partitions)
 async def alter_share_offset(worker, partition):
     group = worker.draw.choice((READING, PARKED, PARKED))
