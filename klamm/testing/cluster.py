@@ -416,8 +416,11 @@ class Cluster(Controls["testing.Fault"]):
             raise ClusterError("the control port is off: use Cluster(control=True)")
         return url
 
+    def _available_urls(self) -> Mapping[str, str]:
+        return min(self._brokers, key=lambda node: not node._node.is_available).urls
+
     def _url(self, service: str) -> str:
-        urls = min(self._brokers, key=lambda node: not node._node.is_available).urls
+        urls = self._available_urls()
         if service not in urls:
             raise ClusterError(f"the service {service} is off: use Cluster({service}=True)")
         return urls[service]
@@ -711,7 +714,7 @@ class Cluster(Controls["testing.Fault"]):
         """
         __tracebackhide__ = True
         from klamm.control.arguments import duration_ms
-        from klamm.testing.applications.supervisor import Supervisor, cluster_variables, command_words
+        from klamm.testing.applications.supervisor import Supervisor, command_words
 
         stop_timeout_s = duration_ms("stop_timeout", stop_timeout) / 1000
         if stop_status is not None:
@@ -719,7 +722,7 @@ class Cluster(Controls["testing.Fault"]):
         supervisor = self._supervisor = self._supervisor or Supervisor(
             self._control, has_group_events=self._kafka is None
         )
-        servers = self.bootstrap_servers
+        self._running()
         if callable(application):
             if env is not None or cwd is not None:
                 raise TypeError("env and cwd need a command: a function shares them with the test")
@@ -727,15 +730,20 @@ class Cluster(Controls["testing.Fault"]):
         elif stop is not None:
             raise TypeError("stop needs a function as the application: a command is stopped with SIGTERM")
         else:
-            variables = {**cluster_variables(servers, self._brokers[0].urls.get("registry")), **(env or {})}
             command = [*command_words(application), *arguments]
-            started = supervisor.run_command(command, variables, None if cwd is None else os.fspath(cwd), servers)
+            started = supervisor.run_command(
+                command, env or {}, None if cwd is None else os.fspath(cwd), self._addresses
+            )
         started._stop_timeout_s = stop_timeout_s
         started._stop_status = stop_status
         started._has_stop_warnings = stop_warnings
         for watcher in testing.hook.watchers:
             watcher.launched(started)
         return started
+
+    def _addresses(self) -> tuple[str, str | None]:
+        """Return the bootstrap servers and the registry's URL. A failure, such as `relocate`, can change both."""
+        return self.bootstrap_servers, self._available_urls().get("registry")
 
     def topics(self) -> list[str]:
         """Return the sorted names of all topics, except internal topics and the Schema Registry's `_schemas`."""

@@ -39,7 +39,7 @@ def cluster():
     ("name", "arguments", "status", "message"),
     [
         ("rest", {}, 404, "there is no control 'rest'; the controls are reset, "),
-        ("reset", {"topic": "t"}, 400, "reset has no argument 'topic'; it takes keep, timeout"),
+        ("reset", {"topic": "t"}, 400, "reset has no argument 'topic'; it takes keep, keep_topics, timeout"),
         ("reset", {"timeout": "soon"}, 400, "timeout must be seconds"),
         ("expel", {}, 400, "expel needs the argument group"),
         ("expel", {"group": 5}, 400, "group must be a string"),

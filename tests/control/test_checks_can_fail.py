@@ -87,8 +87,6 @@ OPTIONS = {
     ("wait", "during"),
     ("wait", "in_sync"),
     ("recheck", "topic"),
-    ("settlements", "group"),
-    ("settlements", "topic"),
     ("events", "unasked_since"),
 }
 """The arguments of the observing controls that state no condition, or whose cases are in other files."""

@@ -117,6 +117,7 @@ CONTROL_WORK = {
         node.ask("POST", "/control/wait", {"group": "g", "members": 1, "timeout": "50ms"}, "control"),
     ),
     "records": _calls(("records", {"topic": "t"})),
+    "recheck": _calls(("records", {"topic": "t", "where": {"key": "nobody"}, "count": 0}), ("recheck", {})),
     "offsets": _calls(("offsets", {"group": "g"})),
     "settlements": _calls(
         ("seek", {"group": "s", "topic": "t", "to": "latest", "type": "share"}), ("settlements", {"group": "s"})

@@ -47,6 +47,10 @@ def command_words(command: object) -> list[object]:
     return list(words)
 
 
+def _text(word: object) -> str:
+    return os.fsdecode(word) if isinstance(word, bytes | os.PathLike) else str(word)
+
+
 class Supervisor:
     """The applications of one cluster. `control` runs one of that cluster's controls by its name."""
 
@@ -82,24 +86,30 @@ class Supervisor:
         return Application(f"the application {name}", launch, stop, self)
 
     def run_command(
-        self, command: Sequence[object], variables: Mapping[str, object], directory: str | None, bootstrap_servers: str
+        self,
+        command: Sequence[object],
+        variables: Mapping[str, object],
+        directory: str | None,
+        addresses: Callable[[], tuple[str, str | None]],
     ) -> Application:
-        def text(word: object) -> str:
-            return (os.fsdecode(word) if isinstance(word, bytes | os.PathLike) else str(word)).replace(
-                _PLACEHOLDER, bootstrap_servers
-            )
-
-        words = [text(word) for word in command]
-        environment = {"PYTHONUNBUFFERED": "1", **os.environ, **{name: text(each) for name, each in variables.items()}}
+        """Start a command. `addresses` returns the current bootstrap servers and registry URL, for each start."""
+        inherited = {"PYTHONUNBUFFERED": "1", **os.environ}
+        texts, given = [_text(word) for word in command], {name: _text(each) for name, each in variables.items()}
 
         def launch(on_end: OnEnd) -> Launch:
+            servers, registry_url = addresses()
+            words = [text.replace(_PLACEHOLDER, servers) for text in texts]
+            own = {name: text.replace(_PLACEHOLDER, servers) for name, text in given.items()}
+            environment = inherited | cluster_variables(servers, registry_url) | own
             try:
                 with fake_files.paused():
                     return CommandLaunch(words, environment, directory, on_end)
             except OSError as error:
                 raise ApplicationError(f"cannot run {words[0]}: {error}") from None
 
-        whole = join_command([os.path.basename(words[0]), *without_secrets(words[1:])])
+        first_servers, _ = addresses()
+        program, *arguments = (text.replace(_PLACEHOLDER, first_servers) for text in texts)
+        whole = join_command([os.path.basename(program), *without_secrets(arguments)])
         shown = whole.partition("\n")[0][:_NAME_MAX]
         if shown != whole:
             shown += "..."

@@ -67,7 +67,8 @@ async def report(worker, _):
         raise Violation(f"the report lacks {text}")
 
 
-@operation("events", "requests", weight=0.3)
+@operation("events", "requests", "recheck", weight=0.3)
 async def list_activity(worker, _):
     await worker.control("events")
     await worker.control("requests", api="DeleteRecords", complete=False)
+    await worker.control("recheck")
