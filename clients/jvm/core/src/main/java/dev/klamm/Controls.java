@@ -64,6 +64,10 @@ public abstract class Controls {
     public record Certificate(String serialNumber, Instant notAfter) {
     }
 
+    /** The number of checks for absence that {@link #recheck} has repeated, and how many had returned too early. */
+    public record Rechecked(long checks, long tooEarly) {
+    }
+
     /** The protocol of a group's members. */
     public enum GroupType { CLASSIC, CONSUMER, SHARE, STREAMS }
 
@@ -115,8 +119,8 @@ public abstract class Controls {
             }
 
             @Override
-            void applied(String name, Map<String, ?> arguments) {
-                Controls.this.applied(name, arguments);
+            void applied(String name, Map<String, ?> arguments, Object result) {
+                Controls.this.applied(name, arguments, result);
             }
 
             @Override
@@ -139,6 +143,14 @@ public abstract class Controls {
     /** Resets the cluster, but keeps some of "users", "acls", "quotas" and "settings" as they are now. */
     public void resetKeeping(String... kept) {
         call("reset", "keep", List.of(kept));
+    }
+
+    /**
+     * Resets like {@link #resetKeeping}, but only empties the topics that are not declared, such as those of Spring's
+     * NewTopic beans. They keep their partitions and settings.
+     */
+    public void resetKeepingTopics(String... alsoKept) {
+        call("reset", "keep_topics", true, "keep", alsoKept.length == 0 ? null : List.of(alsoKept));
     }
 
     public void createTopic(String topic, int partitions) {
@@ -219,6 +231,15 @@ public abstract class Controls {
         return GroupOffsets.of(call("offsets", "group", group, "topic", topic));
     }
 
+    /** Returns which records a share group has accepted, rejected or dropped since the last reset. */
+    public Settlements settlements(String group) {
+        return settlements(group, null);
+    }
+
+    public Settlements settlements(String group, String topic) {
+        return Settlements.of(call("settlements", "group", group, "topic", topic));
+    }
+
     /** Lists what clients have sent since the last reset, and what they got back. */
     public RequestLog requests(RequestQuery query) {
         return RequestLog.of(Json.object(control("requests", query.arguments)));
@@ -269,6 +290,30 @@ public abstract class Controls {
     /** Throws a {@link ControlException} if a topic has more committed records. A missing topic has none. */
     public void checkMaxRecords(String topic, long records) {
         call("wait", "topic", topic, "max_records", records);
+    }
+
+    /** Keeps checking for a time, for an application that may write later. That time is added to the timeout. */
+    public void checkMaxRecords(String topic, long records, Duration during) {
+        call("wait", "topic", topic, "max_records", records, "during", seconds(during));
+    }
+
+    /** Waits until all replicas of all partitions are in sync, for example after a broker has come back. */
+    public void awaitInSync() {
+        awaitInSync(null);
+    }
+
+    public void awaitInSync(String topic) {
+        call("wait", "in_sync", true, "topic", topic);
+    }
+
+    /** Repeats the checks for absence, and warns if one has returned too early. The end of a test does this too. */
+    public Rechecked recheck() {
+        return recheck(null);
+    }
+
+    public Rechecked recheck(String topic) {
+        Map<String, Object> counts = call("recheck", "topic", topic);
+        return new Rechecked(Json.number(counts, "checks"), Json.number(counts, "too_early"));
     }
 
     /** The committed records, by partition and offset. */
@@ -554,7 +599,7 @@ public abstract class Controls {
     }
 
     static void warn(String text) {
-        System.err.println("klamm: " + text);
+        Warnings.warn(text);
     }
 
     /**
@@ -575,7 +620,7 @@ public abstract class Controls {
         try {
             URI url = URI.create(controlUrl() + "/control/" + name);
             HttpURLConnection connection = (HttpURLConnection) url.toURL().openConnection(Proxy.NO_PROXY);
-            int limitMs = (int) Math.min(timeout(name).plus(RESPONSE_GRACE).toMillis(), Integer.MAX_VALUE);
+            int limitMs = responseLimitMs(name, arguments.get("during"));
             connection.setConnectTimeout(Math.max(limitMs, 1));
             connection.setReadTimeout(Math.max(limitMs, 1));
             connection.setDoOutput(true);
@@ -590,16 +635,25 @@ public abstract class Controls {
             if (warnings != null) {
                 ((List<?>) Json.parse(warnings)).forEach(text -> onWarning.accept((String) text));
             }
-            applied(name, arguments);
+            applied(name, arguments, result);
             return result;
         } catch (ControlException error) {
             if (error.status() == HttpURLConnection.HTTP_CLIENT_TIMEOUT) {
-                applied(name, arguments);
+                applied(name, arguments, null);
             }
             throw error;
         } catch (IOException error) {
             throw new KlammException("klamm did not respond to the control " + name + ": " + error, error);
         }
+    }
+
+    /** klamm adds `during` to the timeout. Only klamm reads durations with units, so those have no limit here. */
+    private int responseLimitMs(String name, Object during) {
+        if (during != null && !(during instanceof Number)) {
+            return Integer.MAX_VALUE;
+        }
+        double duringMs = during == null ? 0 : ((Number) during).doubleValue() * 1000;
+        return (int) Math.min(timeout(name).plus(RESPONSE_GRACE).toMillis() + duringMs, Integer.MAX_VALUE);
     }
 
     private static Object result(HttpURLConnection connection) throws IOException {
@@ -626,8 +680,8 @@ public abstract class Controls {
     void inspected(Object ruleId) {
     }
 
-    /** Is called for a control that has had its effect, or has timed out and may have had it. */
-    void applied(String name, Map<String, ?> arguments) {
+    /** Is called for a control that has had its effect. After a timeout it may have, and the result is null. */
+    void applied(String name, Map<String, ?> arguments, Object result) {
     }
 
     /** Is called with the result of a relocation. */

@@ -4,6 +4,7 @@ import java.io.FileDescriptor;
 import java.io.FileOutputStream;
 import java.io.PrintStream;
 import java.net.URI;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Deque;
 import java.util.LinkedHashMap;
@@ -11,8 +12,12 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
@@ -38,7 +43,7 @@ public class Klamm extends Controls implements AutoCloseable {
 
         void launched(Klamm klamm, Application application);
 
-        /** Is called for each pause, isolation and expired certificate. */
+        /** Is called for each {@link Failure}. */
         default void caused(Klamm klamm, Failure failure) {
         }
 
@@ -46,6 +51,7 @@ public class Klamm extends Controls implements AutoCloseable {
         void closing(Klamm klamm);
     }
 
+    private static final Duration RECHECK_TIMEOUT = Duration.ofSeconds(2);
     private static final List<Observer> OBSERVERS = new CopyOnWriteArrayList<>();
     private static final List<Klamm> RUNNING = new CopyOnWriteArrayList<>();
     private static final List<Consumer<Klamm>> RESET_LISTENERS = new CopyOnWriteArrayList<>();
@@ -56,6 +62,8 @@ public class Klamm extends Controls implements AutoCloseable {
     private final List<Fault> faults = new CopyOnWriteArrayList<>();
     /** The failures that {@link #close} has to undo, unless something else does so first. */
     private final Deque<Failure> causedFailures = new ConcurrentLinkedDeque<>();
+    /** The topics that have a check for absence, which {@link #endChecks} has to repeat. */
+    private final Set<String> checkedTopics = ConcurrentHashMap.newKeySet();
     private volatile Host host;
     /** The host's description, with the addresses of the latest relocation. */
     private volatile Map<String, Object> description;
@@ -141,6 +149,7 @@ public class Klamm extends Controls implements AutoCloseable {
     }
 
     protected final synchronized void launch() {
+        Warnings.areFailures(); // refuses an invalid value
         supervisor = new Supervisor(this);
         Host started = newHost.get();
         description = started.ready();
@@ -254,11 +263,42 @@ public class Klamm extends Controls implements AutoCloseable {
     }
 
     @Override
-    void applied(String name, Map<String, ?> arguments) {
+    void applied(String name, Map<String, ?> arguments, Object result) {
+        if (result != null) {
+            causedFailures.removeIf(failure -> failure.isOverAfter(name, arguments));
+            if (name.equals("wait") && arguments.get("max_records") != null
+                    || name.equals("records") && result.equals(List.of())) {
+                checkedTopics.add(String.valueOf(arguments.get("topic")));
+            } else if (name.equals("reset") || name.equals("restore")) {
+                checkedTopics.clear(); // these repeat the checks themselves
+            }
+        }
         Failure.of(this, name, arguments).ifPresent(this::caused);
     }
 
-    /** Is called for each pause, isolation and expired certificate. */
+    /**
+     * Repeats the checks for absence of a test that is over. A test framework's integration calls this once the test's
+     * applications have stopped. It never throws, and gives up if the cluster does not respond.
+     *
+     * @param hasPassed false only makes the cluster forget the checks, so that a later test gets no warning for them
+     */
+    public void endChecks(boolean hasPassed) {
+        List<String> topics = List.copyOf(checkedTopics);
+        checkedTopics.removeAll(topics);
+        Consumer<String> onWarning = hasPassed ? Warnings::warn : text -> { };
+        try {
+            for (String topic : topics) {
+                // The second limit is for a process that is frozen, and so cannot time out.
+                var outcome = new CompletableFuture<>().orTimeout(2 * RECHECK_TIMEOUT.toSeconds(), TimeUnit.SECONDS);
+                Supervisor.interruptibly(
+                        () -> within(RECHECK_TIMEOUT).send("recheck", Map.of("topic", topic), onWarning), outcome);
+            }
+        } catch (RuntimeException unavailable) {
+            // The cluster has stopped, has an outage, or is older than this package.
+        }
+    }
+
+    /** Is called for each {@link Failure}. */
     protected void caused(Failure failure) {
         causedFailures.push(failure);
         OBSERVERS.forEach(observer -> observer.caused(this, failure));
@@ -303,7 +343,8 @@ public class Klamm extends Controls implements AutoCloseable {
      * Checks the fault rules, stops the applications, and returns when the cluster has stopped. Can be called again.
      *
      * @throws ApplicationException if an application has crashed unnoticed, or fails to stop
-     * @throws AssertionError if a rule's control has failed, or a rule has never applied and is not optional
+     * @throws AssertionError if a rule's control has failed, a rule has never applied and is not optional, or there are
+     *     {@link Warnings} that must fail a test, and no test is running
      */
     @Override
     public void close() {
@@ -314,8 +355,10 @@ public class Klamm extends Controls implements AutoCloseable {
         try {
             OBSERVERS.forEach(observer -> observer.closing(this));
             List<AssertionError> unused = closeFaults(); // first, because a rule can hold an application's request
-            while (!causedFailures.isEmpty()) {
-                causedFailures.pop().undo();
+            for (Failure failure; (failure = causedFailures.poll()) != null;) {
+                if (!failure.outlastsPassedTest()) {
+                    failure.undo();
+                }
             }
             for (Application application : supervisor.close()) {
                 try {
@@ -325,6 +368,8 @@ public class Klamm extends Controls implements AutoCloseable {
                 }
             }
             failures.addAll(unused); // last, because a crash may be the reason
+            endChecks(failures.isEmpty());
+            Warnings.takeOutsideTests().filter(warned -> failures.isEmpty()).ifPresent(failures::add);
         } finally {
             stopHost();
         }

@@ -1,6 +1,5 @@
 package dev.klamm;
 
-import static dev.klamm.Controls.warn;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
@@ -77,7 +76,8 @@ final class SharedProcess {
         if (host == null) {
             host = new Child(command, options);
             if (OLDER.add(command)) {
-                warn(command.get(0) + " is older than this package, so each cluster needs a new process: upgrade it");
+                Warnings.print(command.get(0) + " is older than this package, so each cluster needs a new process: "
+                        + "upgrade it");
             }
         }
         return host;
@@ -130,7 +130,7 @@ final class SharedProcess {
         try {
             isUnfit = call(id, "\"stop\":true", patience) == ENDED;
         } catch (TimeoutException error) {
-            warn("a cluster did not stop within " + patience.toSeconds() + " s");
+            Warnings.print("a cluster did not stop within " + patience.toSeconds() + " s");
         } catch (InterruptedException error) {
             wasInterrupted = true;
         } finally {
@@ -227,7 +227,8 @@ final class SharedProcess {
 
     private boolean greet(String version) {
         if (version != null && Arrays.compare(numbers(version), numbers(Executable.version())) < 0) {
-            warn(command.get(0) + " has version " + version + ", but this package needs " + Executable.version()
+            Warnings.print(command.get(0) + " has version " + version + ", but this package needs "
+                    + Executable.version()
                     + ": upgrade it");
         }
         isGreeted = version != null;

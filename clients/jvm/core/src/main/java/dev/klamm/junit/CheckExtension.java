@@ -1,5 +1,7 @@
 package dev.klamm.junit;
 
+import dev.klamm.Warnings;
+import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.AfterTestExecutionCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
@@ -12,13 +14,16 @@ import org.opentest4j.TestAbortedException;
  * that of Spring or Quarkus. {@link CheckListener} registers this extension for all tests. If it cannot, it prints a
  * warning for such a test, and you add {@code @ExtendWith(CheckExtension.class)}.
  */
-public final class CheckExtension
-        implements BeforeEachCallback, BeforeTestExecutionCallback, AfterTestExecutionCallback, AfterEachCallback {
+public final class CheckExtension implements BeforeEachCallback, BeforeTestExecutionCallback,
+        AfterTestExecutionCallback, AfterEachCallback, AfterAllCallback {
     @Override
     public void beforeEach(ExtensionContext context) {
         RunningTests.ALL.begin(context.getUniqueId());
-        RunningTests.ALL.find(context.getUniqueId())
-                .ifPresent(test -> test.isSettingUp = () -> context.getExecutionException().isEmpty());
+        RunningTests.ALL.find(context.getUniqueId()).ifPresent(test -> {
+            test.isSettingUp = () -> context.getExecutionException().isEmpty();
+            test.hasThrown = () -> context.getExecutionException().isPresent();
+            test.warnings = Warnings.begin();
+        });
     }
 
     @Override
@@ -42,6 +47,14 @@ public final class CheckExtension
             } else if (canFail) {
                 test.failures.forEach(context.getExecutionException().orElseThrow()::addSuppressed);
             }
+        });
+    }
+
+    /** Fails the class for the warnings that have followed its last test. */
+    @Override
+    public void afterAll(ExtensionContext context) {
+        Warnings.begin().end().ifPresent(warned -> {
+            throw warned;
         });
     }
 }

@@ -1,8 +1,10 @@
 package dev.klamm.junit;
 
+import dev.klamm.Warnings;
 import java.util.ServiceConfigurationError;
 import java.util.ServiceLoader;
 import org.junit.platform.engine.TestExecutionResult;
+import org.junit.platform.engine.support.descriptor.ClassSource;
 import org.junit.platform.launcher.TestExecutionListener;
 import org.junit.platform.launcher.TestIdentifier;
 import org.junit.platform.launcher.TestPlan;
@@ -66,10 +68,14 @@ public final class CheckListener implements TestExecutionListener {
 
     @Override
     public void executionFinished(TestIdentifier test, TestExecutionResult result) {
-        RunningTests.ALL.end(test.getUniqueId(), false)
-                .filter(ended -> result.getStatus() == TestExecutionResult.Status.SUCCESSFUL)
-                .ifPresent(ended -> ended.failures.forEach(failure -> System.err.println("klamm: "
-                        + test.getDisplayName() + " has passed, but " + failure.getMessage() + ". To fail such a test, "
+        if (test.getSource().filter(ClassSource.class::isInstance).isPresent()) {
+            RunningTests.ALL.endClass();
+        }
+        boolean hasPassed = result.getStatus() == TestExecutionResult.Status.SUCCESSFUL;
+        RunningTests.ALL.find(test.getUniqueId()).ifPresent(running -> running.hasThrown = () -> !hasPassed);
+        RunningTests.ALL.end(test.getUniqueId(), false).filter(ended -> hasPassed)
+                .ifPresent(ended -> ended.failures.forEach(failure -> Warnings.warn(
+                        test.getDisplayName() + " has passed, but " + failure.getMessage() + ". To fail such a test, "
                         + "use try-with-resources for the rule, or add @ExtendWith(" + EXTENSION + ".class).")));
     }
 }

@@ -10,6 +10,7 @@ import dev.klamm.Failure;
 import dev.klamm.Fault;
 import dev.klamm.Klamm;
 import dev.klamm.Options;
+import dev.klamm.Warnings;
 import java.lang.reflect.AnnotatedElement;
 import java.lang.reflect.Method;
 import java.net.URI;
@@ -64,6 +65,11 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
         Use(ExtensionContext context) {
             super(context.getUniqueId());
             this.context = context;
+            hasThrown = () -> context.getExecutionException().isPresent();
+        }
+
+        boolean isWithin(Use outer) {
+            return (id + "/").startsWith(outer.id + "/");
         }
 
         boolean isAborted() {
@@ -185,6 +191,7 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
                 throw error;
             }
         }
+        scope.warnings = Warnings.begin();
     }
 
     /** Starts a cluster for the rest of the class, because a method such as its before-all method needs one. */
@@ -192,7 +199,7 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     protected void usedWhileStopped() {
         Use idle = idleClasses.peekLast();
         if (idle != null && idle.thread == Thread.currentThread() && scopes.isEmpty()) {
-            System.err.println("klamm: " + idle.context.getDisplayName() + " uses its KlammExtension outside a test, "
+            Warnings.warn(idle.context.getDisplayName() + " uses its KlammExtension outside a test, "
                     + "so its tests share one cluster from now on. If that is intended, make the field static.");
             enter(idleClasses.removeLast());
         }
@@ -239,9 +246,14 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     protected void resetting() {
         super.resetting();
         Use scope = current();
-        if (scope != null && (scope.isOver || scope.context.getExecutionException().isPresent())) {
+        if (scope == null) {
+            return;
+        }
+        if (scope.isOver || scope.context.getExecutionException().isPresent()) {
             settle(scope);
         }
+        scopes.stream().filter(outer -> outer != scope && scope.isWithin(outer))
+                .forEach(outer -> outer.caused.forEach(Failure::warnOfReset));
     }
 
     @Override
@@ -258,6 +270,10 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
         }
         try {
             settle(scope);
+            scope.endWarnings();
+            if (scopes.size() > 1) {
+                scope.undoCaused(); // an application or a warning may have failed the test since
+            }
         } finally {
             leave(scope);
         }
@@ -293,12 +309,15 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
             scope.undoCaused(); // before the applications stop, because they may wait for a paused node
             for (Use outer : scopes) {
                 // An aborted test cannot fail, so it leaves the crash of a shared application to a later test.
-                if ((scope.id + "/").startsWith(outer.id + "/") && !scope.isAborted()) {
+                if (scope.isWithin(outer) && !scope.isAborted()) {
                     outer.applications.forEach(application -> scope.attempt(application::throwIfCrashed));
                 }
             }
             while (!scope.applications.isEmpty()) {
                 scope.attempt(scope.applications.removeLast()::close);
+            }
+            if (scopes.stream().allMatch(scope::isWithin)) { // no test runs in parallel
+                endChecks(scope.hasPassed());
             }
         }
     }

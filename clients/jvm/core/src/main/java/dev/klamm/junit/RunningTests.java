@@ -5,8 +5,11 @@ import dev.klamm.Failure;
 import dev.klamm.Fault;
 import dev.klamm.Klamm;
 import dev.klamm.KlammException;
+import dev.klamm.Warnings;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 
 /**
@@ -17,9 +20,12 @@ final class RunningTests implements Klamm.Observer {
     static final RunningTests ALL = new RunningTests();
 
     private final List<Scope> tests = new CopyOnWriteArrayList<>();
+    /** The failures that the running class has caused outside its tests. */
+    private final Map<Failure, Klamm> ofClass = new ConcurrentHashMap<>();
 
     static {
         Klamm.observe(ALL);
+        Klamm.beforeEachReset(ALL::resetting);
     }
 
     private RunningTests() {
@@ -45,9 +51,29 @@ final class RunningTests implements Klamm.Observer {
         Optional<Scope> ended = find(id);
         ended.ifPresent(test -> {
             settle(test, canFail);
+            if (tests.stream().allMatch(other -> other.thread == test.thread)) { // no test runs in parallel
+                Klamm.running().stream().filter(RunningTests::isObserved)
+                        .forEach(klamm -> klamm.endChecks(test.hasPassed()));
+            }
+            test.endWarnings();
+            test.undoCaused(); // a warning may have failed the test since
             tests.remove(test);
         });
         return ended;
+    }
+
+    /** A later class may reset the cluster in order to end what this one has left. */
+    void endClass() {
+        ofClass.clear();
+    }
+
+    private void resetting(Klamm klamm) {
+        current(klamm).ifPresent(test -> {
+            if (test.hasThrown.getAsBoolean()) {
+                klamm.endChecks(false);
+            }
+            ofClass.keySet().stream().filter(failure -> ofClass.get(failure) == klamm).forEach(Failure::warnOfReset);
+        });
     }
 
     private void settle(Scope test, boolean canFail) {
@@ -64,7 +90,7 @@ final class RunningTests implements Klamm.Observer {
             } catch (AssertionError error) {
                 test.failed(error);
             } catch (KlammException | IllegalStateException error) { // the test may have killed the cluster on purpose
-                System.err.println("klamm: cannot check whether fault " + fault.id() + " has applied: " + error);
+                Warnings.warn("cannot check whether fault " + fault.id() + " has applied: " + error);
             }
         }
         test.undoCaused();
@@ -90,6 +116,9 @@ final class RunningTests implements Klamm.Observer {
     @Override
     public void caused(Klamm klamm, Failure failure) {
         current(klamm).ifPresent(test -> test.caused.push(failure));
+        if (tests.isEmpty() && isObserved(klamm)) {
+            ofClass.put(failure, klamm);
+        }
     }
 
     @Override
@@ -101,5 +130,6 @@ final class RunningTests implements Klamm.Observer {
     @Override
     public void closing(Klamm klamm) {
         current(klamm).filter(test -> test.isOver).ifPresent(test -> settle(test, true));
+        current(klamm).filter(test -> !test.hasPassed()).ifPresent(test -> klamm.endChecks(false));
     }
 }

@@ -3,6 +3,7 @@ package dev.klamm.junit;
 import dev.klamm.Application;
 import dev.klamm.Failure;
 import dev.klamm.Fault;
+import dev.klamm.Warnings;
 import java.util.Deque;
 import java.util.List;
 import java.util.concurrent.ConcurrentLinkedDeque;
@@ -16,13 +17,18 @@ class Scope {
     final Thread thread = Thread.currentThread();
     final Deque<Fault> faults = new ConcurrentLinkedDeque<>();
     final Deque<Application> applications = new ConcurrentLinkedDeque<>();
-    /** The pauses, isolations and expired certificates, newest first. */
+    /** Newest first. */
     final Deque<Failure> caused = new ConcurrentLinkedDeque<>();
     final List<Throwable> failures = new CopyOnWriteArrayList<>();
     /** Whether the test's method is over, so that only its after-each methods remain. */
     volatile boolean isOver;
     /** Whether the test's before-each methods are running, and none has failed. */
     volatile BooleanSupplier isSettingUp = () -> false;
+
+    /** Whether the test has failed or was aborted, as far as JUnit knows. */
+    volatile BooleanSupplier hasThrown = () -> false;
+    /** Null if no extension runs for the test, so that nothing could fail it. */
+    volatile Warnings warnings;
 
     Scope(String id) {
         this.id = id;
@@ -35,9 +41,19 @@ class Scope {
         }
     }
 
+    boolean hasPassed() {
+        return !hasThrown.getAsBoolean() && failures.isEmpty();
+    }
+
+    /** Can be called again, for a test that has failed in the meantime. */
     void undoCaused() {
-        for (Failure failure; (failure = caused.poll()) != null;) {
-            failure.undo();
+        caused.stream().filter(failure -> !failure.outlastsPassedTest() || !hasPassed()).forEach(Failure::undo);
+    }
+
+    /** Fails a test that has passed so far, if it has warnings that must fail it. */
+    void endWarnings() {
+        if (warnings != null) {
+            warnings.end().filter(warned -> hasPassed()).ifPresent(this::failed);
         }
     }
 

@@ -16,7 +16,8 @@ final class RunCluster {
     private static final String SETTING = "klamm.setting.";
     /** A build may pass klamm.version to select the dependency. klamm's own build passes klamm.archives. */
     private static final Pattern KNOWN = Pattern.compile(
-            "klamm\\.(start|start-timeout|brokers|topics|seed|registry|setting\\..+|control|version|archives)");
+            "klamm\\.(start|start-timeout|brokers|topics|seed|registry|failOnWarnings|setting\\..+|control|version|"
+                    + "archives)");
 
     private static final Map<String, String> ADDRESSES = new HashMap<>();
     private static Klamm klamm;
@@ -112,8 +113,8 @@ final class RunCluster {
             String value = System.getProperty(name);
             if (name.startsWith("klamm.") && !KNOWN.matcher(name).matches()) {
                 DevServices.warn("The system property " + name + " has no effect. The properties are klamm.start, "
-                        + "klamm.start-timeout, klamm.brokers, klamm.topics, klamm.seed, klamm.registry and "
-                        + "klamm.setting.NAME.");
+                        + "klamm.start-timeout, klamm.brokers, klamm.topics, klamm.seed, klamm.registry, "
+                        + "klamm.failOnWarnings and klamm.setting.NAME.");
             }
             options = switch (name) {
                 case "klamm.brokers" -> options.brokers(number(name, value));
