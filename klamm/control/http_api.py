@@ -209,6 +209,13 @@ def _arguments(request: Request) -> dict[str, Any]:
         raise ControlError(BAD_ARGUMENT, f"the body is not JSON: {error}") from None
     if not isinstance(arguments, dict):
         raise ControlError(BAD_ARGUMENT, 'the body must be a JSON object with the arguments, such as {"by": "8d"}')
+    if (types := arguments.pop("types", None)) is not None:
+        from klamm.schemas.typed_json import with_types
+
+        try:
+            arguments = with_types(arguments, types)
+        except (ValueError, RecursionError) as error:
+            raise ControlError(BAD_ARGUMENT, str(error)) from None
     return request.parameters() | arguments
 
 

@@ -63,6 +63,23 @@ class FromTuple(list[Any]):
     """A list that a test has passed as a tuple."""
 
 
+class ObjectWithBytes(dict[str, Any]):
+    """An object in which a package has sent bytes as base64. `native` has the bytes, for Avro and Protobuf."""
+
+    native: Any
+
+
+class ListWithBytes(list[Any]):
+    """A list like `ObjectWithBytes`."""
+
+    native: Any
+
+
+def native_of(value: Any) -> Any:
+    """Return a value that a test has passed, with bytes in place of the base64 that a package has sent for them."""
+    return value.native if isinstance(value, ObjectWithBytes | ListWithBytes) else value
+
+
 class Quantity(str):
     """A formatted decimal, date or time that also carries its underlying `number`."""
 

@@ -22,7 +22,9 @@ from klamm.schemas.exact_json import (
     FromDecimal,
     FromObject,
     FromTuple,
+    ListWithBytes,
     Number,
+    ObjectWithBytes,
     json_bytes,
     parse_integer,
     read_exact,
@@ -176,6 +178,8 @@ def _shown_data(data: object, place: str, *, allows_bytes: bool = False) -> Any:
 
 def _json_value(value: object, place: str, allows_bytes: bool) -> Any:
     if value is None or type(value) in (str, int, bool, Number, FromDecimal, FromObject):
+        return value
+    if isinstance(value, ObjectWithBytes | ListWithBytes):  # these come from parsed JSON
         return value
     if isinstance(value, Mapping):
         if wrong := [name for name in value if not isinstance(name, str)]:

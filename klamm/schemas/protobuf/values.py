@@ -24,7 +24,7 @@ from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
-from klamm.schemas.exact_json import FromObject, Number, decimal_of, write_exact
+from klamm.schemas.exact_json import FromObject, Number, decimal_of, native_of, write_exact
 from klamm.schemas.json_matching import json_matches
 from klamm.schemas.values import MismatchError, expected, is_same_scalar, real_number, shown_real, whole_number
 from klamm.tuples import NamedTuple
@@ -77,11 +77,11 @@ class ProtobufCodec:
         return _serialized(self._descriptor, value)
 
     def write_passed(self, value: Any) -> tuple[bytes, str]:
-        return self.write(value), ""
+        return self.write(native_of(value)), ""
 
     def matches(self, data: bytes, wanted: Any) -> bool:
         try:
-            return _matches(_parsed(self._descriptor, data), wanted)
+            return _matches(_parsed(self._descriptor, data), native_of(wanted))
         except Error as error:
             raise ValueError(f"the data does not match its Protobuf schema: {error}") from None
 
