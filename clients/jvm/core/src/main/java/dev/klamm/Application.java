@@ -4,8 +4,11 @@ import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Supplier;
 
 /**
@@ -28,6 +31,7 @@ public final class Application implements AutoCloseable {
     /** How long a consumer gets from its last commit to its departure. SIGTERM can erase a command's error. */
     private static final Duration COMMAND_CLOSING = Duration.ofMillis(250);
     private static final Duration TASK_CLOSING = Duration.ofMillis(30);
+    private static final Duration STREAMS_POLL = Duration.ofMillis(20);
 
     private final Supervisor supervisor;
     private volatile String name;
@@ -45,9 +49,18 @@ public final class Application implements AutoCloseable {
         return launch != null && !launch.ended.isDone();
     }
 
-    /** Returns a command's standard output and standard error since its latest start, or at least the last 4 MB. */
+    /**
+     * Returns a command's standard output and standard error since its latest start, or at least the last 4 MB.
+     * It warns if the beginning is missing.
+     */
     public String output() {
-        return command("output").output();
+        CommandLaunch command = command("output");
+        String output = command.output();
+        if (command.isCut.getAndSet(false)) {
+            Controls.warn("the output of " + name + " lacks its beginning, because klamm keeps only the last 4 MB: "
+                    + "to search all of it, let the command write to a file");
+        }
+        return output;
     }
 
     /** Returns the process id of a command's latest start. */
@@ -199,6 +212,7 @@ public final class Application implements AutoCloseable {
     private synchronized Launch requestStop() {
         if (launch != null && !launch.isStopping && launch.needsStop()) {
             launch.isStopping = true;
+            launch.watched.join(); // the stop could change the state that shows a crash
             supervisor.note("the test stops " + name);
             launch.interrupt(thread);
         }
@@ -222,10 +236,40 @@ public final class Application implements AutoCloseable {
                 }
                 supervisor.crashed(this, new ApplicationException(message, isExit ? null : error), followed.isStopping);
             } else if (!followed.isStopping) {
-                supervisor.noteEnd(name + " has ended without an error");
+                followReturn(followed);
             }
         } finally {
             followed.ended.complete(null);
+        }
+    }
+
+    /** Notes the end of an application, unless its task has only started it, as {@code streams::start} does. */
+    private void followReturn(Launch followed) {
+        Optional<StreamsState> streams = followed instanceof TaskLaunch task ? task.streams() : Optional.empty();
+        if (streams.isPresent()) {
+            followed.watched = CompletableFuture.runAsync(() -> followStreams(followed, streams.get()),
+                    work -> Supervisor.newThread(work).start());
+        } else if (followed instanceof TaskLaunch task && task.hasLeftThreads()) {
+            supervisor.note(name + " has returned, and goes on in other threads");
+        } else {
+            supervisor.noteEnd(name + " has ended without an error");
+        }
+    }
+
+    /** Only warns of a crash, because a test may expect it. */
+    private void followStreams(Launch followed, StreamsState streams) {
+        for (boolean isLast = false; !isLast; LockSupport.parkNanos(isLast ? 0 : STREAMS_POLL.toNanos())) {
+            isLast = followed.isStopping;
+            String state = streams.read();
+            if (state.endsWith("ERROR")) {
+                Controls.warn(name + " may have failed: Kafka Streams has shut down in the state ERROR; its log has "
+                        + "the exception");
+                supervisor.noteEnd(name + " has ended in Kafka Streams' state ERROR");
+                return;
+            } else if (state.equals("NOT_RUNNING")) {
+                supervisor.noteEnd(name + " has ended without an error");
+                return;
+            }
         }
     }
 

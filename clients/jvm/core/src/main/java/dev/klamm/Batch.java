@@ -16,7 +16,11 @@ import java.util.Map;
  * }</pre>
  *
  * <p>As a key, value or header value, a byte array or string is written as it is, and null is null. Maps, collections,
- * arrays, Java records, numbers and booleans are written as JSON. Other objects cause an IllegalArgumentException.
+ * arrays, Java records, numbers and booleans are written as JSON. An object that has Jackson's annotations is written
+ * by the project's Jackson. Other objects cause an IllegalArgumentException.
+ *
+ * <p>A key, header, partition or timestamp applies to all records of the batch. To give each record its own, use
+ * {@link #record} or {@link #records}.
  */
 public final class Batch {
     /** The state in which a transaction is left. {@link Controls#commitTransaction} ends an open one. */
@@ -29,13 +33,15 @@ public final class Batch {
     }
 
     final Map<String, Object> arguments;
+    private final Calls calls;
 
-    private Batch(Map<String, Object> arguments) {
+    private Batch(Map<String, Object> arguments, Calls calls) {
         this.arguments = arguments;
+        this.calls = calls;
     }
 
     public static Batch to(String topic) {
-        return new Batch(Map.of()).with("topic", topic);
+        return new Batch(Map.of(), Calls.NONE).with("topic", topic);
     }
 
     /** Sets the value of a single record. Null is a tombstone. */
@@ -45,12 +51,24 @@ public final class Batch {
 
     /**
      * Sets the value of a single record with the application's serializer:
-     * {@code value(order, serializer::serialize)}.
+     * {@code value(order, serializer::serialize)}. Such a function cannot add headers.
      *
      * @throws IllegalArgumentException if the serializer fails
      */
     public <T> Batch value(T value, Serializer<? super T> serializer) {
         return value(serialized(value, serializer));
+    }
+
+    /**
+     * Sets the value of a single record with one of Kafka's serializers, and adds the headers that it writes, such as
+     * Spring's {@code __TypeId__}: {@code value(order, new JsonSerializer<>())}.
+     *
+     * @param serializer an org.apache.kafka.common.serialization.Serializer
+     * @throws IllegalArgumentException if the serializer has another type, or fails
+     */
+    public Batch value(Object value, Object serializer) {
+        var serialized = KafkaSerializer.serialize(serializer, Json.string(arguments, "topic"), value);
+        return value(serialized.data()).withHeaders(serialized.headers());
     }
 
     /**
@@ -86,9 +104,16 @@ public final class Batch {
         return key(serialized(key, serializer));
     }
 
+    /** Sets the key with one of Kafka's serializers, like {@link #value(Object, Object)}. */
+    public Batch key(Object key, Object serializer) {
+        var serialized = KafkaSerializer.serialize(serializer, Json.string(arguments, "topic"), key);
+        return key(serialized.data()).withHeaders(serialized.headers());
+    }
+
     /** Adds a header. A name can be repeated. */
     public Batch header(String name, Object value) {
-        return adding("headers", List.of(Arrays.asList(name, value)));
+        Batch longer = withHeaders(List.of(Arrays.asList(name, value)));
+        return new Batch(longer.arguments, longer.calls.plus("header " + name, value));
     }
 
     /** Sets the partition. By default, the key selects it as in Kafka's producer. */
@@ -132,13 +157,47 @@ public final class Batch {
         }
     }
 
+    /** Warns if the calls read as if each had its own record, although a later one has replaced an earlier one. */
+    void warnOfLosses() {
+        List<Calls.Loss> losses = calls.use();
+        if (losses.stream().anyMatch(loss -> loss.name().equals("value"))) {
+            Warnings.warn("Batch: a second value has replaced the first, so only one record is written; for several, "
+                    + "write .record(\"a\", \"1\").record(\"b\", \"2\") or .values(\"1\", \"2\")");
+        }
+        losses.stream().filter(this::isMeantForSomeRecords).map(Calls.Loss::name).distinct().forEach(name -> {
+            boolean isHeader = name.startsWith("header ");
+            Warnings.warn("Batch: " + (isHeader ? "all records get each " + name : "the last " + name + " applies to "
+                    + "all records") + "; to give each record its own, write .records(List.of(Map.of(\"value\", ..., \""
+                    + (isHeader ? "headers" : name) + "\", ...), ...))");
+        });
+    }
+
+    /**
+     * Returns whether two calls alternate with records, as in record, timestamp, record, timestamp. Otherwise, the
+     * second call only overrides the default of a batch that serves as a template.
+     */
+    private boolean isMeantForSomeRecords(Calls.Loss loss) {
+        boolean isField = loss.name().matches("key|partition|timestamp|(key|value)_schema|header .*");
+        return isField && !loss.isSameValue() && addsRecords(loss.lost(), loss.replacing())
+                && (addsRecords(0, loss.lost()) || addsRecords(loss.replacing(), calls.all().size()));
+    }
+
+    private boolean addsRecords(int from, int to) {
+        return calls.all().subList(from, to).stream().anyMatch(call -> call.name().matches("values|records"));
+    }
+
+    private Batch withHeaders(List<List<Object>> pairs) {
+        return pairs.isEmpty() ? this : adding("headers", pairs);
+    }
+
     private Batch with(String name, Object value) {
-        return new Batch(Json.with(arguments, name, Json.data(value)));
+        Object data = Json.data(value);
+        return new Batch(Json.with(arguments, name, data), calls.plus(name, data));
     }
 
     private Batch adding(String name, List<?> items) {
         List<Object> all = new ArrayList<>((List<?>) arguments.getOrDefault(name, List.of()));
         all.addAll((List<?>) Json.data(items));
-        return new Batch(Json.with(arguments, name, all));
+        return new Batch(Json.with(arguments, name, all), calls.plus(name, null));
     }
 }

@@ -8,6 +8,7 @@ import java.io.InputStreamReader;
 import java.io.Reader;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 
 /** Runs a command, and copies its output to System.out. */
@@ -21,6 +22,8 @@ final class CommandLaunch extends Launch {
     private static final int OUTPUT_MS = 1000;
 
     final ProcessTree processes;
+    /** Whether output was dropped since the last warning of that. */
+    final AtomicBoolean isCut = new AtomicBoolean();
     /** How a failed command has exited, without its output. It is set by {@link #run}. */
     String exitSummary;
     private final Supervisor supervisor;
@@ -66,6 +69,7 @@ final class CommandLaunch extends Launch {
             for (int size, room = COPIED_MAX; (size = reader.read(chunk)) >= 0;) {
                 sinceStop.addAndGet(size);
                 if (output.append(chunk, 0, size).length() > 2 * OUTPUT_MAX) {
+                    isCut.set(true);
                     output.delete(0, OUTPUT_MAX);
                 }
                 if (room > 0) {

@@ -191,7 +191,8 @@ public abstract class Controls {
     }
 
     public Produced produce(Batch batch) {
-        return Produced.of(Json.object(control("produce", batch.arguments)));
+        batch.warnOfLosses();
+        return Produced.of(Json.object(control("produce", Json.withTypes(batch.arguments))));
     }
 
     /** Commits an open transaction, such as one of {@link #produce(Batch)} or of a killed application. */
@@ -242,6 +243,7 @@ public abstract class Controls {
 
     /** Lists what clients have sent since the last reset, and what they got back. */
     public RequestLog requests(RequestQuery query) {
+        query.warnOfLosses();
         return RequestLog.of(Json.object(control("requests", query.arguments)));
     }
 
@@ -362,8 +364,9 @@ public abstract class Controls {
     }
 
     private List<Map<String, Object>> find(RecordQuery query, Object decode, Predicate<Map<String, Object>> predicate) {
-        Map<String, Object> arguments = decode.equals(false) ? query.arguments
-                : Json.with(query.arguments, "decode", decode);
+        query.warnOfLosses();
+        Map<String, Object> arguments = Json.withTypes(
+                decode.equals(false) ? query.arguments : Json.with(query.arguments, "decode", decode));
         return predicate == null ? Json.objects(control("records", arguments))
                 : new RecordPoll(this, arguments).await(predicate);
     }
@@ -432,6 +435,7 @@ public abstract class Controls {
      * AssertionError if the rule's control has failed, or if the rule has never applied and is not optional.
      */
     public Fault fault(Rule rule) {
+        rule.warnOfLosses();
         return register(send("fault", rule.keys), rule.keys);
     }
 

@@ -40,11 +40,15 @@ public final class Failure {
                 default -> null;
             };
             case "outage" -> Kind.OUTAGE;
-            case "rotate_certificates" -> "true".equals("" + arguments.get("expired")) ? Kind.EXPIRED_CERTIFICATE : null;
+            case "rotate_certificates" -> isExpired(arguments) ? Kind.EXPIRED_CERTIFICATE : null;
             case "fault" -> FAILING_CONTROL.matcher("" + arguments.get("control")).find() ? Kind.BY_RULE : null;
             default -> null;
         };
         return Optional.ofNullable(kind).map(found -> new Failure(controls, found, arguments.get("id")));
+    }
+
+    private static boolean isExpired(Map<String, ?> arguments) {
+        return String.valueOf(arguments.get("expired")).equals("true");
     }
 
     /** Notes a control that has succeeded. Returns whether this failure is over. */
@@ -56,7 +60,7 @@ public final class Failure {
             case PAUSE -> endsHold || action.equals("resume");
             case ISOLATION -> endsHold || action.equals("rejoin");
             case EXPIRED_CERTIFICATE -> RECOVERIES.contains(name)
-                    || name.equals("rotate_certificates") && !"true".equals("" + arguments.get("expired"));
+                    || name.equals("rotate_certificates") && !isExpired(arguments);
             case OUTAGE -> List.of("end_outage", "reset", "restore").contains(name);
             case STOPPED_NODE -> name.equals("end_outage") || List.of("start", "restart").contains(action);
             case BY_RULE -> false;

@@ -9,6 +9,9 @@ import java.math.BigInteger;
 import java.nio.ByteBuffer;
 import java.nio.file.Path;
 import java.time.Instant;
+import java.time.LocalDateTime;
+import java.time.OffsetDateTime;
+import java.time.ZonedDateTime;
 import java.time.temporal.TemporalAccessor;
 import java.util.ArrayList;
 import java.util.Base64;
@@ -16,6 +19,9 @@ import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.TreeSet;
 import java.util.UUID;
 import java.util.function.Function;
 import java.util.regex.Pattern;
@@ -27,11 +33,19 @@ final class Json {
     private static final Pattern NUMBER = Pattern.compile("-?(0|[1-9]\\d*)(\\.\\d+)?([eE][-+]?\\d+)?");
     private static final Pattern INTEGER = Pattern.compile("-?\\d+");
 
+    /** JSON, with those of its strings that stand for times or for bytes. */
+    record Typed(Object json, Set<String> times, Set<String> bytes) {
+    }
+
+    /** A number that is written exactly as it was read. */
+    private record Digits(String text) {
+    }
+
     private final String text;
-    private final Function<String, Number> toNumber;
+    private final Function<String, ?> toNumber;
     private int position;
 
-    private Json(String text, Function<String, Number> toNumber) {
+    private Json(String text, Function<String, ?> toNumber) {
         this.text = text;
         this.toNumber = toNumber;
     }
@@ -59,19 +73,26 @@ final class Json {
         if (value == null || value instanceof Number || value instanceof Boolean) {
             return value;
         } else if (value instanceof byte[] bytes) {
-            return Map.of("base64", Base64.getEncoder().encodeToString(bytes));
+            String text = Base64.getEncoder().encodeToString(bytes);
+            return new Typed(Map.of("base64", text), Set.of(), Set.of(text));
+        } else if (isTime(value)) {
+            return new Typed(value.toString(), Set.of(value.toString()), Set.of());
         } else if (value instanceof ByteBuffer buffer) {
             byte[] bytes = new byte[buffer.remaining()];
             buffer.duplicate().get(bytes);
             return data(bytes);
         } else if (value instanceof Map<?, ?> map) {
             Map<String, Object> object = new LinkedHashMap<>();
-            map.forEach((name, item) -> object.put("" + name, data(item)));
+            map.forEach((name, item) -> object.put(fieldName(name), data(item)));
             return object;
         } else if (value instanceof Collection<?> items) {
             return items.stream().map(Json::data).toList();
         } else if (value.getClass().isArray()) {
             return IntStream.range(0, Array.getLength(value)).mapToObj(i -> data(Array.get(value, i))).toList();
+        }
+        Optional<Object> byJackson = Jackson.data(value);
+        if (byJackson.isPresent()) {
+            return byJackson.get();
         } else if (value instanceof Record) {
             return components(value);
         } else if (value instanceof CharSequence || value instanceof Character || value instanceof Enum
@@ -80,6 +101,36 @@ final class Json {
         }
         throw new IllegalArgumentException("klamm cannot write a " + value.getClass().getName()
                 + " as JSON: serialize it first, or pass a Map or a Java record");
+    }
+
+    private static String fieldName(Object key) {
+        boolean isAnnotatable = key instanceof Enum;
+        return isAnnotatable && data(key) instanceof Typed typed && typed.json instanceof String name ? name : "" + key;
+    }
+
+    static boolean isTime(Object value) {
+        return value instanceof Instant || value instanceof OffsetDateTime || value instanceof ZonedDateTime
+                || value instanceof LocalDateTime;
+    }
+
+    /**
+     * Adds the list of times and bytes to the arguments of "produce" or "records". klamm needs it to find a time in
+     * another spelling, and to convert a value with a schema.
+     */
+    static Map<String, Object> withTypes(Map<String, Object> arguments) {
+        Set<String> times = new TreeSet<>();
+        Set<String> bytes = new TreeSet<>();
+        boolean isConverted = arguments.containsKey("where");
+        for (Object part : Reachable.from(List.of(arguments), Integer.MAX_VALUE)) {
+            if (part instanceof Typed typed) {
+                times.addAll(typed.times);
+                bytes.addAll(typed.bytes);
+            } else if (part instanceof Map<?, ?> fields) {
+                isConverted |= fields.keySet().stream().anyMatch(name -> ("" + name).matches("(key|value)_schema"));
+            }
+        }
+        return !isConverted || times.isEmpty() && bytes.isEmpty() ? arguments
+                : with(arguments, "types", Map.of("times", times, "bytes", bytes));
     }
 
     private static Map<String, Object> components(Object record) {
@@ -131,6 +182,12 @@ final class Json {
     }
 
     static String write(Object value) {
+        if (value instanceof Typed typed) {
+            return write(typed.json);
+        }
+        if (value instanceof Digits digits) {
+            return digits.text;
+        }
         if (value instanceof Map<?, ?> map) {
             return map.entrySet().stream().map(entry -> write("" + entry.getKey()) + ":" + write(entry.getValue()))
                     .collect(Collectors.joining(",", "{", "}"));
@@ -167,6 +224,11 @@ final class Json {
     /** Parses an application's JSON. Numbers get the types of Java's literals. Throws IllegalArgumentException. */
     static Object parseData(String text) {
         return new Json(text, Json::literalNumber).whole();
+    }
+
+    /** Parses JSON for {@link #write}, which keeps the form of its numbers. Throws IllegalArgumentException. */
+    static Object parseVerbatim(String text) {
+        return new Json(text, Digits::new).whole();
     }
 
     private static Number exactNumber(String word) {

@@ -51,7 +51,7 @@ public class Klamm extends Controls implements AutoCloseable {
         void closing(Klamm klamm);
     }
 
-    private static final Duration RECHECK_TIMEOUT = Duration.ofSeconds(2);
+    private static final Duration RECHECK_TIMEOUT = Duration.ofSeconds(3);
     private static final List<Observer> OBSERVERS = new CopyOnWriteArrayList<>();
     private static final List<Klamm> RUNNING = new CopyOnWriteArrayList<>();
     private static final List<Consumer<Klamm>> RESET_LISTENERS = new CopyOnWriteArrayList<>();
@@ -80,7 +80,10 @@ public class Klamm extends Controls implements AutoCloseable {
 
     /** A cluster that starts with {@link #launch}. */
     protected Klamm(Options options) {
-        newHost = () -> SharedProcess.start(Executable.command(System.getenv()), options, System.getenv());
+        newHost = () -> {
+            options.warnOfLosses();
+            return SharedProcess.start(Executable.command(System.getenv()), options, System.getenv());
+        };
         startupRuleCount = ((List<?>) options.fields.getOrDefault("faults", List.of())).size();
     }
 

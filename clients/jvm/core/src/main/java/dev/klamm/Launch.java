@@ -6,6 +6,8 @@ import java.util.concurrent.CompletableFuture;
 abstract class Launch {
     /** Completes when the run is over, and the timeline and the waits know how it has ended. */
     final CompletableFuture<Void> ended = new CompletableFuture<>();
+    /** Completes when klamm no longer watches what a task has left running, soon after {@link #isStopping} is set. */
+    volatile CompletableFuture<Void> watched = CompletableFuture.completedFuture(null);
     final long startedMs = System.currentTimeMillis();
     /** A group that some consumer had left unasked before the stop, or null. */
     volatile String leftGroup;

@@ -19,13 +19,15 @@ public final class Options {
     final Duration startTimeout;
     /** How long a clean stop may take before klamm kills the nodes. */
     final Duration stopTimeout;
+    private final Calls calls;
 
     public Options() {
-        this(Map.of(), defaultStartTimeout(),
+        this(Map.of(), Calls.NONE, defaultStartTimeout(),
                 System.getProperty(START_TIMEOUT) == null ? STOP_TIMEOUT : defaultStartTimeout());
     }
 
-    private Options(Map<String, Object> fields, Duration startTimeout, Duration stopTimeout) {
+    private Options(Map<String, Object> fields, Calls calls, Duration startTimeout, Duration stopTimeout) {
+        this.calls = calls;
         this.fields = fields;
         this.startTimeout = startTimeout;
         this.stopTimeout = stopTimeout.compareTo(STOP_TIMEOUT) > 0 ? stopTimeout : STOP_TIMEOUT;
@@ -199,6 +201,7 @@ public final class Options {
 
     /** Adds a fault rule for the start. By default, its hits have no limit. */
     public Options fault(Rule rule) {
+        rule.warnOfLosses();
         return adding("faults", List.of(rule.keys));
     }
 
@@ -212,13 +215,18 @@ public final class Options {
      * set either, a clean stop may take as long, instead of 30 s.
      */
     public Options startTimeout(Duration timeout) {
-        return new Options(fields, timeout, timeout);
+        return new Options(fields, calls, timeout, timeout);
+    }
+
+    void warnOfLosses() {
+        calls.warnOfLosses("Options", Map.of("seed", "put all data into one seed",
+                "secure", "write secure(\"tls,scram\")", "api_versions", "write apiVersions(\"3.9,Fetch=11\")"));
     }
 
     private Options with(String name, Object value) {
         Map<String, Object> changed = new LinkedHashMap<>(fields);
         changed.put(name, value);
-        return new Options(changed, startTimeout, stopTimeout);
+        return new Options(changed, calls.plus(name, value), startTimeout, stopTimeout);
     }
 
     private Options adding(String name, List<?> items) {

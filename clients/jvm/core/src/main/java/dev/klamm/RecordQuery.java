@@ -11,13 +11,15 @@ import java.util.Map;
  */
 public final class RecordQuery {
     final Map<String, Object> arguments;
+    private final Calls calls;
 
-    private RecordQuery(Map<String, Object> arguments) {
+    private RecordQuery(Map<String, Object> arguments, Calls calls) {
         this.arguments = arguments;
+        this.calls = calls;
     }
 
     public static RecordQuery of(String topic) {
-        return new RecordQuery(Map.of()).with("topic", topic);
+        return new RecordQuery(Map.of(), Calls.NONE).with("topic", topic);
     }
 
     public RecordQuery partition(int index) {
@@ -37,13 +39,23 @@ public final class RecordQuery {
      * "timestamp". A JSON object may have further fields. A second call replaces the filter.
      */
     public RecordQuery where(Map<String, ?> fields) {
-        if (arguments.get("where") instanceof Map<?, ?> earlier && !fields.keySet().containsAll(earlier.keySet())) {
+        if (arguments.get("where") instanceof Map<?, ?> earlier && dropsField(earlier, fields)) {
             Controls.warn("where replaces the earlier filter for " + earlier.keySet() + ": put all fields in one map");
         }
         return with("where", Json.data(fields));
     }
 
+    private static boolean dropsField(Map<?, ?> earlier, Map<?, ?> later) {
+        return earlier.entrySet().stream().anyMatch(field -> !later.containsKey(field.getKey())
+                || field.getValue() instanceof Map<?, ?> inner && later.get(field.getKey()) instanceof Map<?, ?> other
+                && dropsField(inner, other));
+    }
+
+    void warnOfLosses() {
+        calls.warnOfLosses("RecordQuery", Map.of("partition", "use a query for each, or omit it to read all"));
+    }
+
     private RecordQuery with(String name, Object value) {
-        return new RecordQuery(Json.with(arguments, name, value));
+        return new RecordQuery(Json.with(arguments, name, value), calls.plus(name, value));
     }
 }

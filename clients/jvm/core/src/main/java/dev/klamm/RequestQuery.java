@@ -10,13 +10,15 @@ import java.util.Map;
  */
 public final class RequestQuery {
     final Map<String, Object> arguments;
+    private final Calls calls;
 
-    private RequestQuery(Map<String, Object> arguments) {
+    private RequestQuery(Map<String, Object> arguments, Calls calls) {
         this.arguments = arguments;
+        this.calls = calls;
     }
 
     public static RequestQuery all() {
-        return new RequestQuery(Map.of());
+        return new RequestQuery(Map.of(), Calls.NONE);
     }
 
     public static RequestQuery of(String... apis) {
@@ -51,7 +53,13 @@ public final class RequestQuery {
         return with("complete", isRequired);
     }
 
+    void warnOfLosses() {
+        String advice = "use a pattern, or a query for each";
+        calls.warnOfLosses("RequestQuery",
+                Map.of("topic", advice, "group", advice, "client_id", advice, "node", "use a query for each"));
+    }
+
     private RequestQuery with(String name, Object value) {
-        return new RequestQuery(Json.with(arguments, name, value));
+        return new RequestQuery(Json.with(arguments, name, value), calls.plus(name, value));
     }
 }

@@ -12,9 +12,15 @@ import java.util.Map;
  */
 public final class Rule {
     final Map<String, Object> keys;
+    private final Calls calls;
 
     private Rule(Map<String, Object> keys) {
+        this(keys, Calls.NONE);
+    }
+
+    private Rule(Map<String, Object> keys, Calls calls) {
         this.keys = keys;
+        this.calls = calls;
     }
 
     /** Responds with an error, such as "NOT_ENOUGH_REPLICAS". */
@@ -177,6 +183,14 @@ public final class Rule {
     public Rule with(String key, Object value) {
         Map<String, Object> changed = new LinkedHashMap<>(keys);
         changed.put(key, value);
-        return new Rule(changed);
+        return new Rule(changed, calls.plus(key, value));
+    }
+
+    void warnOfLosses() {
+        String patterns = "use a pattern, or a rule for each";
+        String numbers = "use a rule for each";
+        calls.warnOfLosses("Rule", Map.of("api", "write api(\"Produce\", \"Fetch\")", "nth", "write nth(\"2,4\")",
+                "topic", patterns, "group", patterns, "client_id", patterns, "transactional_id", patterns,
+                "partition", numbers, "node", numbers));
     }
 }

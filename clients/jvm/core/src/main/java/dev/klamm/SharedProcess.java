@@ -228,8 +228,7 @@ final class SharedProcess {
     private boolean greet(String version) {
         if (version != null && Arrays.compare(numbers(version), numbers(Executable.version())) < 0) {
             Warnings.print(command.get(0) + " has version " + version + ", but this package needs "
-                    + Executable.version()
-                    + ": upgrade it");
+                    + Executable.version() + ": upgrade it");
         }
         isGreeted = version != null;
         return isGreeted;

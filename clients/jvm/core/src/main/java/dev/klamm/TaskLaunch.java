@@ -4,6 +4,7 @@ import java.io.InterruptedIOException;
 import java.net.SocketTimeoutException;
 import java.nio.channels.ClosedByInterruptException;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.stream.Stream;
 
 /** Runs a task in this JVM. It is stopped by its stop callback, or without one by interrupting its thread. */
@@ -56,6 +57,16 @@ final class TaskLaunch extends Launch {
     @Override
     boolean needsStop() {
         return super.needsStop() || hasReturned && stop != null;
+    }
+
+    /** Returns the Kafka Streams application that the task has started, if it has. */
+    Optional<StreamsState> streams() {
+        return stop == null ? Optional.empty() : StreamsState.stoppedBy(stop);
+    }
+
+    /** Returns whether a task that has returned goes on in other threads. Only its own thread can call this. */
+    boolean hasLeftThreads() {
+        return stop != null && Thread.currentThread().getThreadGroup().activeCount() > 1;
     }
 
     @Override

@@ -1,0 +1,269 @@
+package dev.klamm.junit;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assertions.fail;
+
+import dev.klamm.Controls;
+import dev.klamm.Controls.NodeAction;
+import dev.klamm.Klamm;
+import dev.klamm.Options;
+import dev.klamm.RecordQuery;
+import dev.klamm.Rule;
+import dev.klamm.Settlements;
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.io.PrintStream;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.TreeMap;
+import java.util.concurrent.CountDownLatch;
+import org.apache.kafka.clients.consumer.KafkaShareConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.StringDeserializer;
+import org.apache.kafka.common.serialization.StringSerializer;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.MethodOrderer;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestMethodOrder;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.platform.engine.discovery.DiscoverySelectors;
+import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
+import org.junit.platform.launcher.core.LauncherFactory;
+import org.junit.platform.launcher.listeners.SummaryGeneratingListener;
+
+/** What happens at the end of a test. The users' classes run before all tests, so that no test encloses them. */
+class TestEndTest {
+    private static final String OPTION = "klamm.failOnWarnings";
+    private static final Options OPTIONS = new Options().topics("dead");
+    private static final Duration PATIENT = Duration.ofMinutes(1);
+    private static Map<Class<?>, Map<String, String>> failures;
+    private static Map<String, String> failuresByDefault;
+    private static AssertionError ofClose;
+
+    @TestMethodOrder(MethodOrderer.MethodName.class)
+    abstract static class Cases {
+        static Klamm klamm;
+
+        static void pauseForTheClass(Klamm cluster) {
+            klamm = cluster;
+            klamm.node(1, NodeAction.PAUSE, false);
+        }
+
+        @Test
+        void aResetEndsThePause() {
+            klamm.within(PATIENT).reset();
+        }
+
+        @Test
+        void bResetEndsItsOwnPause() {
+            klamm.node(1, NodeAction.PAUSE, false);
+            klamm.within(PATIENT).reset();
+        }
+
+        @Test
+        void cCheckIsTooEarly() {
+            klamm.checkMaxRecords("dead", 0);
+            writeLate(klamm, "dead");
+        }
+
+        @Test
+        void dFailsAfterAnEarlyCheck() {
+            klamm.checkMaxRecords("other", 0);
+            writeLate(klamm, "other");
+            fail("on purpose");
+        }
+
+        @Test
+        void eInheritsNoCheck() {
+            assertEquals(new Controls.Rechecked(0, 0), klamm.recheck());
+        }
+
+        @Test
+        void fFailsDuringAnOutage() {
+            klamm.outage();
+            fail("on purpose");
+        }
+
+        @Test
+        void gFailsWithAKilledNode() {
+            klamm.produce("orders", "tea");
+            klamm.node(1, NodeAction.KILL);
+            fail("on purpose");
+        }
+
+        @Test
+        void hHidesAFailedCheck() {
+            klamm.produce("orders", "tea");
+            assertThrows(IOException.class, () -> {
+                try (var unused = klamm.fault(Rule.hold().api("EndTxn"))) {
+                    throw new IOException("rule " + unused.id());
+                }
+            });
+        }
+
+        @Test
+        void iHasAControlsWarning() {
+            klamm.records(RecordQuery.of("orders").where(Map.of()));
+        }
+
+        @Test
+        void jLeavesAnOutageAfterACheck() {
+            klamm.checkMaxRecords("absent", 0);
+            klamm.outage();
+        }
+
+        @Test
+        void kEndsThatOutage() {
+            assertEquals(Map.of("nodes", List.of(1L)), klamm.control("end_outage", Map.of()));
+        }
+    }
+
+    static class WithExtension extends Cases {
+        @RegisterExtension
+        static KlammExtension extension = new KlammExtension(OPTIONS);
+
+        @BeforeAll
+        static void start() {
+            pauseForTheClass(extension);
+        }
+    }
+
+    /** As with Spring and Quarkus. */
+    @ExtendWith(CheckExtension.class)
+    static class WithoutExtension extends Cases {
+        @BeforeAll
+        static void start() {
+            pauseForTheClass(Klamm.start(OPTIONS));
+        }
+
+        @AfterAll
+        static void close() {
+            klamm.close();
+        }
+    }
+
+    static class WritesWhileStopping {
+        @RegisterExtension
+        KlammExtension klamm = new KlammExtension(OPTIONS);
+
+        @Test
+        void findsNothing() {
+            var stopped = new CountDownLatch(1);
+            klamm.run(stopped::await, () -> {
+                writeLate(klamm, "dead");
+                stopped.countDown();
+            });
+            assertEquals(List.of(), klamm.records("dead"));
+        }
+    }
+
+    /** Delivers a record that was made before the check. */
+    static void writeLate(Klamm klamm, String topic) {
+        var text = new StringSerializer();
+        try (var producer = new KafkaProducer<>(klamm.clientProperties(), text, text)) {
+            producer.send(new ProducerRecord<>(topic, 0, System.currentTimeMillis() - 60_000, "key", "late"));
+        }
+    }
+
+    private static Map<String, String> failuresOf(Class<?> tests) {
+        var summary = new SummaryGeneratingListener();
+        LauncherFactory.create().execute(LauncherDiscoveryRequestBuilder.request()
+                .selectors(DiscoverySelectors.selectClass(tests)).build(), summary);
+        assertTrue(summary.getSummary().getTestsStartedCount() > 0);
+        Map<String, String> found = new TreeMap<>();
+        summary.getSummary().getFailures().forEach(
+                failure -> found.put(failure.getTestIdentifier().getDisplayName(), "" + failure.getException()));
+        return found;
+    }
+
+    @BeforeAll
+    static void runTheUsersTests() {
+        Runnable endProcess = Klamm.keepProcess();
+        PrintStream before = System.err;
+        System.setErr(new PrintStream(new ByteArrayOutputStream()));
+        try {
+            failuresByDefault = failuresOf(WritesWhileStopping.class);
+            System.setProperty(OPTION, "true");
+            failures = Map.of(WithExtension.class, failuresOf(WithExtension.class), WithoutExtension.class,
+                    failuresOf(WithoutExtension.class), WritesWhileStopping.class,
+                    failuresOf(WritesWhileStopping.class));
+            Klamm klamm = Klamm.start(OPTIONS);
+            klamm.checkMaxRecords("dead", 0);
+            writeLate(klamm, "dead");
+            ofClose = assertThrows(AssertionError.class, klamm::close);
+        } finally {
+            System.clearProperty(OPTION);
+            System.setErr(before);
+            endProcess.run();
+        }
+    }
+
+    @Test
+    void exactlyTheTestsWithAWarningOrAnErrorFail() {
+        var expected = Map.of("aResetEndsThePause()", "ends the pause of node 1", "cCheckIsTooEarly()", "dead",
+                "dFailsAfterAnEarlyCheck()", "on purpose", "fFailsDuringAnOutage()", "on purpose",
+                "gFailsWithAKilledNode()", "on purpose", "hHidesAFailedCheck()", "never applied",
+                "iHasAControlsWarning()", "where is empty");
+        for (Class<?> tests : List.of(WithExtension.class, WithoutExtension.class)) {
+            Map<String, String> found = failures.get(tests);
+            assertEquals(expected.keySet(), found.keySet(), tests + " " + found);
+            expected.forEach((test, part) -> assertTrue(found.get(test).contains(part), tests + " " + found));
+        }
+    }
+
+    @Test
+    void theCheckIsRepeatedAfterTheApplicationHasStopped() {
+        assertTrue(failures.get(WritesWhileStopping.class).toString().contains("klamm has warned"));
+        assertEquals(Map.of(), failuresByDefault);
+    }
+
+    @Test
+    void aClusterOutsideATestFailsItsClose() {
+        assertTrue(ofClose.getMessage().contains("dead"), ofClose::getMessage);
+    }
+
+    @Test
+    void anInvalidOptionIsAnError() {
+        System.setProperty(OPTION, "yes");
+        try {
+            assertEquals(OPTION + " must be 1, true, 0 or false, not 'yes'",
+                    assertThrows(IllegalArgumentException.class, Klamm::start).getMessage());
+        } finally {
+            System.clearProperty(OPTION);
+        }
+    }
+
+    @Test
+    void aResetCanKeepTopics() {
+        try (Klamm klamm = Klamm.start()) {
+            klamm.produce("kept", "tea");
+            klamm.resetKeepingTopics();
+            assertEquals(List.of(), klamm.records("kept"));
+        }
+    }
+
+    @Test
+    void aShareGroupHasSettlements() {
+        var options = OPTIONS.group("workers", Map.of("type", "share", "config",
+                Map.of("share.auto.offset.reset", "earliest")));
+        try (Klamm klamm = Klamm.start(options)) {
+            klamm.produce("dead", "tea");
+            Map<String, Object> settings = klamm.clientProperties();
+            settings.put("group.id", "workers");
+            var text = new StringDeserializer();
+            try (var consumer = new KafkaShareConsumer<>(settings, text, text)) {
+                consumer.subscribe(List.of("dead"));
+                assertEquals(1, consumer.poll(PATIENT).count());
+                consumer.commitSync();
+            }
+            var accepted = new Settlements.Settlement("dead", 0, 0, Settlements.Outcome.ACCEPTED, 1);
+            assertEquals(new Settlements("workers", 1, 0, 0, List.of(accepted)), klamm.settlements("workers"));
+        }
+    }
+}
