@@ -138,8 +138,11 @@ export interface Cluster extends AsyncDisposable {
    */
   run(command: readonly string[], options?: CommandOptions): Promise<Application<number | null>>;
 
-  /** Returns to the state after the start. Clients can stay connected. `keep` lists what stays as it is now. */
-  reset(options?: { keep?: ("users" | "acls" | "quotas" | "settings")[] } & Timeout): Promise<void>;
+  /**
+   * Returns to the state after the start. Clients can stay connected. `keep` lists what stays as it is now.
+   * `keepTopics` only empties the topics that are not declared, so that they keep their partitions and settings.
+   */
+  reset(options?: { keep?: ("users" | "acls" | "quotas" | "settings")[]; keepTopics?: boolean } & Timeout): Promise<void>;
   createTopic(
     topic: string,
     options?: { partitions?: number; replicationFactor?: number; config?: Settings } & Timeout,
@@ -166,6 +169,8 @@ export interface Cluster extends AsyncDisposable {
   ): Promise<GroupOffsets>;
   /** Shows a group's committed offset and lag in each partition. */
   offsets(group: string, options?: { topic?: string } & Timeout): Promise<GroupOffsets>;
+  /** Shows which records a share group has accepted, rejected or dropped since the last reset. */
+  settlements(group: string, options?: { topic?: string } & Timeout): Promise<Settlements>;
   /**
    * Lists what clients have sent since the last reset, and what they got back, oldest first. Names can be patterns.
    * `dropped` counts older requests that may have matched, but are no longer kept. If there are any, this prints a
@@ -179,10 +184,17 @@ export interface Cluster extends AsyncDisposable {
   wait(condition: { group: string; lag: number; topic?: string; partition?: number } & Timeout): Promise<{ group: string; lag: number }>;
   /** Waits until the group is stable, and reads all its partitions, or those of `topic`. */
   wait(condition: { group: string; members?: number; topic?: string; disconnectedOk?: boolean; missingOk?: boolean } & Timeout): Promise<Group>;
-  /** Waits for at least so many committed records; one by default. `maxRecords: 0` instead asserts that there is none. */
-  wait(condition: { topic: string; partition?: number; records?: number; maxRecords?: number } & Timeout): Promise<{ topic: string; records: number }>;
+  /** Waits until all replicas of all partitions are in sync, or those of `topic`. */
+  wait(condition: { inSync: true; topic?: string } & Timeout): Promise<{ partitions: number }>;
+  /**
+   * Waits for at least so many committed records; one by default. `maxRecords: 0` instead asserts that there is none.
+   * `during` keeps checking that for a time, which is added to the timeout.
+   */
+  wait(condition: { topic: string; partition?: number; records?: number; maxRecords?: number; during?: Duration } & Timeout): Promise<{ topic: string; records: number }>;
   /** Waits until a rule has applied at least so often; once by default. */
   wait(condition: { fault: Fault | number; hits?: number } & Timeout): Promise<RuleState>;
+  /** Repeats the checks for absence, and warns if one has returned too early. The end of a test does this too. */
+  recheck(topic?: string, options?: Timeout): Promise<{ checks: number; tooEarly: number }>;
   /** The committed records, by partition and offset. */
   records(topic: string, options?: { decode?: false } & RecordQuery<KafkaRecord> & Timeout): Promise<KafkaRecord[]>;
   /** A key or value that names a schema is its content. With "json", plain JSON is decoded too. */
@@ -251,8 +263,8 @@ export type NodeAction = "kill" | "stop" | "start" | "restart" | "pause" | "resu
 export interface NodeState {
   id: number;
   isRunning: boolean;
-  /** After "pause", "resume", "isolate" and "rejoin". */
-  state?: "paused" | "isolated" | "running";
+  /** After "pause", "resume", "isolate" and "rejoin". A "returning" node cannot catch up yet. */
+  state?: "paused" | "isolated" | "running" | "returning";
   /** Whether the other nodes have replaced a paused or isolated node. */
   hasFailedOver?: boolean;
   /** The new addresses after "relocate". */
@@ -274,7 +286,7 @@ export interface CommandOptions {
  */
 export interface Application<Result = unknown> extends AsyncDisposable {
   readonly isRunning: boolean;
-  /** The last 4 MB that a command has printed since its latest start, on standard output and standard error. */
+  /** The last 4 MB that a command has printed since its latest start, on standard output and standard error. It warns if there was more. */
   readonly output: string;
   /** The process id of a command's latest start. */
   readonly pid: number | undefined;
@@ -351,6 +363,15 @@ export interface GroupOffsets {
   lag: number;
   /** `offset` is the committed offset, and `end` is the offset that the partition's next record will get. */
   partitions: { topic: string; partition: number; offset: number | null; lag: number; end: number }[];
+}
+
+export interface Settlements {
+  group: string;
+  accepted: number;
+  rejected: number;
+  /** The records that have run out of delivery attempts. */
+  dropped: number;
+  records: { topic: string; partition: number; offset: number; outcome: "accepted" | "rejected" | "dropped"; deliveries: number }[];
 }
 
 export interface LoggedRequest {

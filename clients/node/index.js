@@ -9,19 +9,22 @@ const { embed } = require("./lib/embedded.js");
 const { ApplicationError } = require("./lib/launches.js");
 const { matchingRecords } = require("./lib/record-waits.js");
 const { IS_INTERNAL } = require("./lib/rule-checks.js");
-const { warn, warnAndThrow } = require("./lib/warnings.js");
+const { failsOnWarnings, warn, warnAndThrow } = require("./lib/warnings.js");
 const { watcherOf } = require("./lib/watcher.js");
-const { camelCase, isObject, toArguments, toRecord, toSpec } = require("./lib/wire.js");
+const { camelCase, isObject, toArguments, toRecord, toSpec, typesOf } = require("./lib/wire.js");
 
 const START_MS = 120_000;
 /** The default timeouts in seconds of the controls that have more than 10. */
 const LONG_TIMEOUTS = { reset: 30, end_outage: 120, restore: 120 };
+/** The id of the cluster of each fault and snapshot. Their own ids count from 1 in every cluster. */
+const OWNERS = new WeakMap();
 
 async function start(options = {}) {
   if (!isObject(options)) throw new TypeError("the options must be an object");
   const { startTimeout = START_MS, ownProcess = false, ...spec } = options;
   if (!(Number.isFinite(startTimeout) && startTimeout > 0)) throw new TypeError("startTimeout must be milliseconds");
   if (typeof ownProcess !== "boolean") throw new TypeError("ownProcess must be true or false");
+  failsOnWarnings(); // refuses an invalid value
   const cluster = new Cluster(await embed(toSpec(spec), startTimeout, options.startTimeout ?? 0, ownProcess));
   spec.faults?.forEach((_, index) => watcherOf().rules.add({ cluster, id: index + 1, isOfTest: watcherOf().isInTest }));
   return cluster;
@@ -30,12 +33,14 @@ async function start(options = {}) {
 async function attach(controlUrl = process.env.KLAMM_CONTROL) {
   if (!controlUrl) throw new Error("no cluster to attach to: pass its controlUrl, or put that into KLAMM_CONTROL");
   if (typeof controlUrl !== "string" && !(controlUrl instanceof URL)) throw new TypeError("the control URL must be a string");
+  failsOnWarnings(); // refuses an invalid value
   return new Cluster({ ready: await describe(`${controlUrl}`) });
 }
 
 class Cluster {
   #url;
   #isStopped = false;
+  #isAttached;
   #end;
   #stopping;
   #supervisor = new Supervisor(this);
@@ -44,6 +49,7 @@ class Cluster {
   constructor({ ready: { control, ...ready }, stop }) {
     Object.assign(this, camelCase(ready), { brokers: ready.bootstrap_servers.split(",") });
     this.#url = control;
+    this.#isAttached = !stop;
     this.#end = stop ?? (() => this.#supervisor.endWaits());
     watcherOf().started(this, this.#supervisor);
   }
@@ -56,21 +62,35 @@ class Cluster {
     if (this.#isStopped) throw new Error(`${name} failed: the cluster has been stopped`);
     const [url, body] = [this.#url, toArguments({ ...optionsOf(args) })];
     body.timeout ??= LONG_TIMEOUTS[name];
+    if (name === "produce" || name === "records") body.types ??= typesOf({ ...args });
+    if (name === "restore") this.#idOf(args?.id);
     if (name === "reset" || name === "restore") await watcherOf().resetting(this);
     const send = (signal, timeout) => post(url, name, timeout ? { ...body, ...toArguments({ timeout }) } : body, signal);
     if (name === "records") warnOfUndefined(args.where, "where");
-    const trackFailure = () => watcherOf().failures.track(this, { name, args: body }, watcherOf().isInTest);
+    const call = { name, args: body };
+    const trackFailure = () => watcherOf().failures.track(this, call, watcherOf().newestTest);
     const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send()).catch((error) => {
       if (error?.status === 408) trackFailure(); // a control that has timed out may have had its effect
       this.#rethrow(error);
     });
+    watcherOf().failures.succeeded(this, call);
     trackFailure();
+    watcherOf().absence.track(this, call, result);
     if (name === "node" && result.bootstrap_servers) this.#followRelocation(result);
     for (const text of warnings) warn(`klamm: ${text}`);
     if (name === "fault") watcherOf().rules.add({ cluster: this, id: result.id, isOfTest: watcherOf().isInTest, isByName: true });
     if (name === "wait" || name === "clear") for (const { id } of result.rules ?? [result]) watcherOf().rules.inspected(this, id);
     if (name === "report" && !args?.[IS_INTERNAL]) for (const { id } of result.faults) watcherOf().rules.inspected(this, id);
-    return camelCase(result);
+    const converted = camelCase(result);
+    if (name === "snapshot") OWNERS.set(converted, this.clusterId);
+    return converted;
+  }
+
+  #idOf(handle) {
+    if (OWNERS.has(handle) && OWNERS.get(handle) !== this.clusterId) {
+      throw new TypeError(`the fault or snapshot ${handle.id} belongs to another cluster: use it with the cluster that has made it`);
+    }
+    return handle?.id ?? handle;
   }
 
   #followRelocation({ id, address, bootstrap_servers: servers }) {
@@ -133,12 +153,20 @@ class Cluster {
     return this.control("offsets", { group, ...optionsOf(options) });
   }
 
+  async settlements(group, options) {
+    return this.control("settlements", { group, ...optionsOf(options) });
+  }
+
   async requests(api, options) {
     return this.control("requests", { api, ...optionsOf(options) });
   }
 
   async wait(condition) {
-    return this.control("wait", { ...optionsOf(condition), fault: idOf(condition?.fault) });
+    return this.control("wait", { ...optionsOf(condition), fault: this.#idOf(condition?.fault) });
+  }
+
+  async recheck(topic, options) {
+    return this.control("recheck", { topic, ...optionsOf(options) });
   }
 
   async records(topic, options) {
@@ -165,11 +193,13 @@ class Cluster {
     const { id } = await this.control("fault", { do: action, ...optionsOf(keys) });
     Object.assign(watcherOf().rules.find(this, id) ?? {}, { isByName: false });
     const clear = async () => (await this.clear(id)).hits;
-    return { id, clear, hits: async () => (await this.wait({ fault: id, hits: 0 })).hits, [DISPOSE]: clear };
+    const handle = { id, clear, hits: async () => (await this.wait({ fault: id, hits: 0 })).hits, [DISPOSE]: clear };
+    OWNERS.set(handle, this.clusterId);
+    return handle;
   }
 
   async clear(fault, options) {
-    return this.control("clear", { id: idOf(fault), ...optionsOf(options) });
+    return this.control("clear", { id: this.#idOf(fault), ...optionsOf(options) });
   }
 
   async expel(group, options) {
@@ -225,7 +255,7 @@ class Cluster {
   }
 
   async restore(snapshot, options) {
-    return this.control("restore", { id: idOf(snapshot), ...optionsOf(options) });
+    return this.control("restore", { id: this.#idOf(snapshot), ...optionsOf(options) });
   }
 
   stop() {
@@ -238,7 +268,7 @@ class Cluster {
   }
 
   async #stop() {
-    const failures = await watcherOf().stopping(this, this.#supervisor);
+    const failures = await watcherOf().stopping(this, this.#supervisor, this.#isAttached);
     this.#isStopped = true;
     await this.#end();
     if (failures.length > 0) throw new Error(failures.join("\n"));
@@ -255,10 +285,6 @@ function optionsOf(given) {
   if (typeof given === "function" || given.length > 0) throw new TypeError(problem);
   warn(`klamm: ${problem}; they are ignored`);
   return undefined;
-}
-
-function idOf(handle) {
-  return handle?.id ?? handle;
 }
 
 /** JSON omits a field that is undefined, for example after a typo, so that the filter no longer checks it. */

@@ -4,6 +4,7 @@
 
 const { TestEnvironment } = require("jest-environment-node");
 const { prepare } = require("./lib/command.js");
+const { shareWarnings, takeWarnings } = require("./lib/warnings.js");
 const { watcherOf } = require("./lib/watcher.js");
 
 module.exports = class KlammEnvironment extends TestEnvironment {
@@ -14,15 +15,19 @@ module.exports = class KlammEnvironment extends TestEnvironment {
   async setup() {
     await super.setup();
     watcherOf(this.global);
+    shareWarnings(this.global);
     prepare();
   }
 
   async handleTestEvent({ name, test }, state) {
-    if (name === "run_finish") state.unhandledErrors.push(...(await watcherOf(this.global).stopAll()));
+    if (name === "run_finish") {
+      const errors = await watcherOf(this.global).stopAll();
+      state.unhandledErrors.push(...errors, ...takeWarnings().map((text) => new Error(text)));
+    }
     if (name === "test_start") {
       this.#passed.delete(test); // it may be a retry
       const outcome = () => (test.errors.length > 0 ? "failed" : this.#passed.has(test) ? "passed" : undefined);
-      this.#running.set(test, watcherOf(this.global).begin(outcome));
+      this.#running.set(test, watcherOf(this.global).begin(outcome, "", suiteOf(test)));
     }
     if (name === "test_fn_success") this.#passed.add(test);
     if (!["test_done", "test_skip", "test_todo"].includes(name)) return;
@@ -36,6 +41,11 @@ module.exports = class KlammEnvironment extends TestEnvironment {
   /** A worker of Jest goes on with other files, even if this one has failed to load. */
   async teardown() {
     await watcherOf(this.global).stopAll();
+    takeWarnings(); // they must not fail the next file
     await super.teardown();
   }
 };
+
+function suiteOf({ parent }) {
+  return parent ? `${suiteOf(parent)}${parent.name} > ` : "";
+}

@@ -2,18 +2,24 @@
 // @ts-nocheck: this file is older than the type check.
 import { afterAll, beforeEach } from "vitest";
 import { prepare } from "./lib/command.js";
+import { takeWarnings } from "./lib/warnings.js";
 import { watcherOf } from "./lib/watcher.js";
 
 prepare();
 
 // Vitest's workers end without an exit event. By default, this hook runs after those of the test file.
-afterAll(() => watcherOf().rules.warnOfUnchecked());
+afterAll(() => {
+  watcherOf().rules.warnOfUnchecked();
+  for (const text of takeWarnings()) throw new Error(text);
+});
+
+const suiteOf = ({ suite }) => (suite ? `${suiteOf(suite)}${suite.name} > ` : "");
 
 beforeEach(({ task, onTestFinished }) => {
   const outcome = () => ({ pass: "passed", fail: "failed" })[task.result?.state];
   // A test with `repeats` begins with the outcome of its previous run, which does not mean that this run is over.
   const previous = outcome();
-  const test = watcherOf().begin(() => (outcome() === previous ? undefined : outcome()));
+  const test = watcherOf().begin(() => (outcome() === previous ? undefined : outcome()), "", suiteOf(task));
   onTestFinished(async () => {
     const { error, report } = await watcherOf().end(test, outcome() ?? "skipped");
     if (report) console.error(report);

@@ -205,7 +205,13 @@ class Application {
   }
 
   get output() {
-    return this.#launch.output ?? "";
+    const launch = this.#launch;
+    const output = launch.output ?? "";
+    if (launch.printed > output.length && !launch.hasWarnedOfCut) {
+      launch.hasWarnedOfCut = true;
+      warn(`klamm: the output of ${this.name} lacks its beginning, because klamm keeps only the last 4 MB: to search all of it, let the command write to a file`);
+    }
+    return output;
   }
 
   get pid() {

@@ -19,7 +19,7 @@ class ControlError extends Error {
 /** Resolves to the result and the warnings of a control. `signal` closes the connection. */
 async function post(url, name, body, signal) {
   const target = new URL(`${url}/control/${encodeURIComponent(name)}`);
-  const { status, result, warnings, cause } = await exchange("POST", target, toJson(body), limitMs(body.timeout), signal);
+  const { status, result, warnings, cause } = await exchange("POST", target, toJson(body), limitMs(body), signal);
   if (result === undefined) throw new Error(`${name} failed: klamm does not respond (${cause})`);
   if (status !== 200) throw new ControlError(result.error, status, result.saw);
   return { result, warnings };
@@ -58,8 +58,9 @@ async function exchange(method, { host, hostname, port, pathname }, content, tim
 }
 
 /** Only klamm reads durations with units; for those, its own timeout has to do. */
-function limitMs(timeout = 10) {
-  return typeof timeout === "number" && timeout >= 0 ? Math.min(timeout * 1000 + RESPONSE_MS, 2 ** 31 - 1) : 0;
+function limitMs({ timeout = 10, during }) {
+  const seconds = timeout + (during ?? 0);
+  return typeof timeout === "number" && typeof seconds === "number" && seconds >= 0 ? Math.min(seconds * 1000 + RESPONSE_MS, 2 ** 31 - 1) : 0;
 }
 
 module.exports = { ControlError, describe, post };

@@ -9,7 +9,7 @@ const { version } = require("../package.json");
 const { command } = require("./command.js");
 const { sharedProcesses } = require("./shared-process.js");
 const { resolvesWithin } = require("./time.js");
-const { warn } = require("./warnings.js");
+const { print } = require("./warnings.js");
 const { camelCaseText, parsed, toJson } = require("./wire.js");
 
 /** klamm kills the nodes if a clean stop takes longer than this, unless the user has allowed more. */
@@ -28,7 +28,7 @@ async function embed(spec, timeoutMs, allowedStopMs, ownProcess) {
   const shared = await inSharedProcess(start, key);
   if (shared) return shared;
   const own = await inOwnProcess(start);
-  if (!older.has(key)) warn(`klamm: ${start.words[0]} is older than this package, so each cluster needs a new process: upgrade it`);
+  if (!older.has(key)) print(`klamm: ${start.words[0]} is older than this package, so each cluster needs a new process: upgrade it`);
   older.add(key);
   return own;
 }
@@ -41,7 +41,7 @@ async function inSharedProcess(start, key) {
     const { shared, id, isNew } = sharedProcesses().use(key, () => spawnEmbed(start, "--shared"));
     const response = await call(shared, id, fields, timeoutMs);
     if (isNew && shared.version && isBefore(shared.version, version)) {
-      warn(`klamm: ${start.words[0]} has version ${shared.version}, but this package needs ${version}: upgrade it`);
+      print(`klamm: ${start.words[0]} has version ${shared.version}, but this package needs ${version}: upgrade it`);
     }
     if (response.ready) {
       const stop = async () => {
@@ -68,7 +68,7 @@ async function call(shared, id, fields, timeoutMs) {
     return { isLate: true };
   }
   const response = parsed(await line) ?? { hasEnded: true };
-  response.warnings?.forEach(warn);
+  response.warnings?.forEach(print);
   return response;
 }
 

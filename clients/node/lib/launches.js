@@ -62,6 +62,8 @@ class CommandLaunch {
   exitSummary;
   /** A group that some consumer had left unasked before the stop. */
   leftGroup;
+  /** The number of characters that the command has printed. */
+  printed = 0;
   #child;
   #redact;
   #stopStatus;
@@ -91,6 +93,7 @@ class CommandLaunch {
     for (const pipe of [child.stdout, child.stderr]) {
       pipe.unref().setEncoding("utf8").on("data", (text) => {
         this.#output += text;
+        this.printed += text.length;
         this.#sinceStop += text.length;
         if (this.#output.length > 2 * OUTPUT_MAX) this.#output = this.output;
         if (room <= 0) return;

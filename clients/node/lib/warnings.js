@@ -1,9 +1,60 @@
-// Warnings go to standard error, which all test runners show.
+// Warnings go to standard error, which all test runners show. With KLAMM_FAIL_ON_WARNINGS, they also fail their test.
 // @ts-nocheck: this file is older than the type check.
 "use strict";
 
-function warn(text) {
+const KEY = Symbol.for("klamm.warnings");
+
+/** Prints a warning about the installation, which fails no test. */
+function print(text) {
   process.stderr.write(`${text}\n`);
+}
+
+/** Prints a warning about a test. It is kept rather than thrown, because `assert.rejects` could catch it here. */
+function warn(text) {
+  print(text);
+  if (!failsOnWarnings()) return;
+  const store = storeOf();
+  store.texts.add(text);
+  // Without a runner's integration, no test's end takes the warning.
+  if (!store.watchesExit) process.once("exit", () => failExit(store));
+  store.watchesExit = true;
+}
+
+function failExit({ texts }) {
+  if (texts.size === 0) return;
+  print(failureText(texts));
+  process.exitCode ||= 1;
+}
+
+/** Returns the failure that the warnings since the last call cause, as a list with at most one text. */
+function takeWarnings() {
+  const { texts } = storeOf();
+  const failures = texts.size > 0 ? [failureText(texts)] : [];
+  texts.clear();
+  return failures;
+}
+
+function failureText(texts) {
+  return ["klamm has warned, and warnings are set to fail tests:", ...texts].join("\n");
+}
+
+/** Reads the option, and throws if its value is invalid. */
+function failsOnWarnings() {
+  const given = `${(storeOf().process ?? process).env.KLAMM_FAIL_ON_WARNINGS ?? ""}`;
+  const value = given.trim().toLowerCase();
+  if (!["1", "true", "0", "false", ""].includes(value)) throw new Error(`KLAMM_FAIL_ON_WARNINGS must be 1, true, 0 or false, not '${given}'`);
+  return value === "1" || value === "true";
+}
+
+/** It is global, as runners load modules several times. */
+function storeOf() {
+  if (!globalThis[KEY]) Object.defineProperty(globalThis, KEY, { value: { texts: new Set() } });
+  return globalThis[KEY];
+}
+
+/** Shares the warnings with Jest's sandbox, which has its own globals and its own copy of the variables. */
+function shareWarnings(sandbox) {
+  Object.defineProperty(sandbox, KEY, { value: Object.assign(storeOf(), { process: sandbox.process, watchesExit: true }) });
 }
 
 /**
@@ -15,4 +66,4 @@ function warnAndThrow(error) {
   throw error;
 }
 
-module.exports = { warn, warnAndThrow };
+module.exports = { failsOnWarnings, print, shareWarnings, takeWarnings, warn, warnAndThrow };

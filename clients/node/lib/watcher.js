@@ -2,10 +2,11 @@
 // @ts-nocheck: this file is older than the type check.
 "use strict";
 
+const { AbsenceChecks } = require("./absence.js");
 const { Failures } = require("./failures.js");
 const { IS_INTERNAL, RuleChecks } = require("./rule-checks.js");
 const { now } = require("./time.js");
-const { warn } = require("./warnings.js");
+const { takeWarnings, warn } = require("./warnings.js");
 
 const KEY = Symbol.for("klamm.watcher");
 
@@ -15,9 +16,15 @@ class Watcher {
   #tests = new Set();
   rules = new RuleChecks();
   failures = new Failures();
+  absence = new AbsenceChecks();
 
   get isInTest() {
     return this.#tests.size > 0;
+  }
+
+  /** The test that has begun last, of those that are running. */
+  get newestTest() {
+    return [...this.#tests].at(-1);
   }
 
   started(cluster, supervisor) {
@@ -33,17 +40,24 @@ class Watcher {
     for (const test of [...this.#tests]) {
       if (test.outcome()) await this.#settle(test, test.outcome(), this.#tests.size === 1);
     }
+    if (this.isInTest) this.failures.warnOfReset(cluster, this.newestTest);
   }
 
   /** A running test can still fail, so it keeps the report. Returns the failures that no such test takes. */
-  async stopping(cluster, supervisor) {
+  async stopping(cluster, supervisor, isAttached) {
     const tests = [...this.#tests];
     this.#clusters.delete(cluster);
     const passed = tests.filter((test) => test.outcome() === "passed" && test.failures.length === 0);
     for (const test of tests) if (!passed.includes(test)) await this.#addReport(test, cluster, supervisor);
     const failures = await this.rules.close(cluster);
-    await this.failures.undo((failure) => failure.cluster === cluster);
+    const failed = tests.filter((test) => test.outcome() === "failed");
+    // Only an attached cluster has tests after this one.
+    const endsOutage = (failure) => isAttached && failed.includes(failure.test);
+    await this.failures.undo((failure) => failure.cluster === cluster && (!failure.outlastsPassedTest || endsOutage(failure)));
+    this.failures.take((failure) => failure.cluster === cluster);
     failures.push(...(await supervisor.close()));
+    await this.absence.end(cluster, failures.length === 0 && failed.length === 0);
+    if (!this.isInTest) failures.push(...takeWarnings());
     // Only a later hook can still fail a test that has passed, so a timeout of 0 gives it the cheap report.
     for (const test of passed) await this.#addReport(test, cluster, supervisor, failures.length > 0 ? undefined : 0);
     if (tests.length !== 1 || !this.#tests.has(tests[0])) return failures;
@@ -53,10 +67,11 @@ class Watcher {
 
   /**
    * `outcome` returns "passed" or "failed" once the test's own function is over, and undefined until then. A subtest's
-   * `name` has the form "parent > child".
+   * `name` has the form "parent > child", and `suite` the form "outer > inner > ".
    */
-  begin(outcome, name = "") {
-    const test = { since: Math.floor(now()) - 1, outcome, name, reports: new Map(), failures: [] };
+  begin(outcome, name = "", suite = /^.* > /s.exec(name)?.[0] ?? "") {
+    const test = { since: Math.floor(now()) - 1, outcome, name, suite, reports: new Map(), failures: [] };
+    this.failures.began(test);
     this.#tests.add(test);
     return test;
   }
@@ -65,6 +80,7 @@ class Watcher {
   async end(test, outcome) {
     if (!this.#tests.delete(test)) return {};
     await this.#settle(test, outcome, this.#tests.size === 0);
+    if (!this.isInTest) this.failures.take((failure) => failure.test); // a test that has passed leaves its outage
     const error = outcome === "passed" && test.failures.length > 0 ? new Error(test.failures.join("\n")) : undefined;
     if (!error && outcome !== "failed") return {};
     const text = [...test.reports.values()].filter(Boolean).join("\n\n");
@@ -91,13 +107,23 @@ class Watcher {
       for (const supervisor of supervisors) test.failures.push(...(await supervisor.takeCrashes()));
     }
     await addReports(); // while the applications are still in their groups
-    if (!isLast) return;
-    await this.failures.undo((failure) => failure.isOfTest); // first, because an application may wait for a paused node
+    const hasPassed = () => outcome === "passed" && test.failures.length === 0;
+    const isOwnOutage = (failure) => failure.test === test && failure.outlastsPassedTest && !hasPassed();
+    const endWarnings = async () => {
+      const warnings = takeWarnings();
+      if (hasPassed()) test.failures.push(...warnings);
+      await addReports();
+      await this.failures.undo(isOwnOutage);
+    };
+    if (!isLast) return this.#isInnermost(test) ? endWarnings() : undefined;
+    // First, because an application may wait for a paused node.
+    await this.failures.undo((failure) => failure.test && (!failure.outlastsPassedTest || !hasPassed()));
     for (const supervisor of supervisors) {
       test.failures.push(...(await supervisor.endTest()));
       if (supervisor.abandonWaits() && outcome === "passed") warn("klamm: a test has passed while a wait was still running: is an await missing?");
     }
-    await addReports();
+    for (const cluster of [...this.#clusters.keys()]) await this.absence.end(cluster, hasPassed());
+    await endWarnings();
     await this.rules.endTest(test.failures.length === 0);
   }
 

@@ -22,11 +22,29 @@ function toArguments(given) {
     if (isInvalid && name !== "timeout" && !DATA.includes(name)) throw new TypeError(`${name} must not be ${value}`);
   }
   const args = snakeCase(given);
-  for (const key of ["timeout", "by"]) if (["number", "bigint"].includes(typeof args[key])) args[key] = Number(args[key]) / 1000;
+  for (const key of ["timeout", "by", "during"]) if (["number", "bigint"].includes(typeof args[key])) args[key] = Number(args[key]) / 1000;
   for (const key of DATA) if (args[key] !== undefined) args[key] = toData(args[key], key);
   if (typeof args.records === "object") args.records = mapped(args.records, toArguments);
   if (isObject(args.control)) args.control = toArguments(args.control);
   return args;
+}
+
+/**
+ * Lists the JSON strings of the Dates and bytes in the arguments of `produce` or `records`, if there are any. klamm needs
+ * them to find a time in another spelling, and to convert a value with a schema.
+ */
+function typesOf(given) {
+  const [times, bytes] = [new Set(), new Set()];
+  const records = [given, ...(Array.isArray(given.records) ? given.records : [])].filter(isObject).map(snakeCase);
+  if (!records.some((record) => record.where ?? record.key_schema ?? record.value_schema)) return undefined;
+  JSON.stringify(records.map(({ key, value, values, where }) => [key, value, values, where]), function collect(key, value) {
+    const original = this[key];
+    if (types.isDate(original)) times.add(value);
+    if (!types.isUint8Array(original)) return markBigInt(key, value);
+    bytes.add(Buffer.from(original).toString("base64"));
+    return null;
+  });
+  return times.size + bytes.size > 0 ? { times: [...times], bytes: [...bytes] } : undefined;
 }
 
 /** Returns the options of a cluster as `klamm embed` reads them. */
@@ -120,4 +138,4 @@ function camelCase(value) {
   );
 }
 
-module.exports = { camelCase, camelCaseText, isObject, parsed, toArguments, toJson, toRecord, toSpec, wellFormed };
+module.exports = { camelCase, camelCaseText, isObject, parsed, toArguments, toJson, toRecord, toSpec, typesOf, wellFormed };
