@@ -196,7 +196,7 @@ func (a *Application) IsRunning() bool {
 // It waits until the context's deadline, or else for 10 s, and then kills a command and returns an error.
 // A failure during the shutdown is a crash, such as a panic. If klamm cannot tell, it prints a warning.
 // It also prints the error that it returns, because a deferred call discards it.
-func (a *Application) Stop(ctx context.Context) error { return warnOfFailure(a.stop(ctx)) }
+func (a *Application) Stop(ctx context.Context) error { return a.cluster.warnOfFailure(a.stop(ctx)) }
 
 func (a *Application) stop(ctx context.Context) error {
 	l := a.current.Load()

@@ -47,7 +47,10 @@ func Connect(ctx context.Context, controlURL string) (*Cluster, error) {
 	if err != nil || request.URL.Scheme != "http" {
 		return nil, errors.New("klamm: the control URL must be such as http://127.0.0.1:9080")
 	}
-	c := newCluster()
+	c, err := newCluster()
+	if err != nil {
+		return nil, err
+	}
 	if err := c.describe(request); err != nil {
 		return nil, fmt.Errorf("klamm: cannot attach to %s: %w", request.URL.Host, err)
 	}

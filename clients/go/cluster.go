@@ -15,6 +15,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -39,14 +40,18 @@ type Cluster struct {
 	end     func() error // stops the cluster, or detaches from it
 	closing sync.Once
 
-	mu           sync.Mutex
-	watches      []*watch // the tests that are running
-	rules        []trackedRule
-	failures     []failure
-	applications []*Application
-	lastStopMs   atomic.Int64 // when the test has last stopped an application, which explains the departures of consumers until then
-	waits        []*wait
-	isClosed     bool
+	failsOnWarnings bool
+
+	mu            sync.Mutex
+	watches       []*watch // the tests that are running
+	rules         []trackedRule
+	failures      []failure
+	warnings      []string // those that have yet to fail a test
+	checkedTopics []string // those that have a check for absence
+	applications  []*Application
+	lastStopMs    atomic.Int64 // when the test has last stopped an application, which explains the departures of consumers until then
+	waits         []*wait
+	isClosed      bool
 }
 
 // ready is the line that "klamm embed" prints.
@@ -111,7 +116,10 @@ func Launch(ctx context.Context, options Options) (*Cluster, error) {
 	}
 	ctx, cancel := withDefaultTimeout(ctx, startTimeout)
 	defer cancel()
-	c := newCluster()
+	c, err := newCluster()
+	if err != nil {
+		return nil, err
+	}
 	if c.ready, c.end, err = startCluster(ctx, program, spec, max(stopTimeout, options.StartTimeout), options.OwnProcess); err != nil {
 		return nil, err
 	}
@@ -129,9 +137,10 @@ func withDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Con
 	return context.WithTimeout(ctx, timeout)
 }
 
-func newCluster() *Cluster {
+func newCluster() (*Cluster, error) {
+	fails, err := failsOnWarnings()
 	// A transport of its own has no proxy, and tests do not replace it.
-	return &Cluster{client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
+	return &Cluster{client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, failsOnWarnings: fails}, err
 }
 
 func executable() (string, error) {
@@ -165,17 +174,25 @@ func (c *Cluster) Services() Services { return c.ready.Services }
 
 // Close stops the applications and ends the cluster, or detaches from an attached one. Later calls return nil.
 // It returns an error if a rule never applied, a rule's control has failed, or an application or klamm has crashed.
+// With KLAMM_FAIL_ON_WARNINGS=1, so does a warning that no watched test has got.
 // It also prints that error, because a deferred call discards it.
-func (c *Cluster) Close() error { return warnOfFailure(c.close()) }
+func (c *Cluster) Close() error { return c.warnOfFailure(c.close()) }
 
 func (c *Cluster) close() (err error) {
 	c.closing.Do(func() {
 		_, unused := c.check(c.take(anyRule), true)
-		c.undoFailures(func(failure) bool { return true })
+		c.undoFailures(func(f failure) bool { return !f.outlastsPassedTest })
 		c.mu.Lock()
 		c.isClosed = true
+		watches := slices.Clone(c.watches)
 		c.mu.Unlock()
-		err = errors.Join(unused, c.crashes(), c.stopApplications(func(*Application) bool { return true }), c.end())
+		err = errors.Join(unused, c.crashes(), c.stopApplications(func(*Application) bool { return true }))
+		c.endChecks(err == nil && !slices.ContainsFunc(watches, func(w *watch) bool { return w.t.Failed() }))
+		c.takeFailures(func(failure) bool { return true })
+		if len(watches) == 0 { // otherwise the test's end takes them, which no deferred call can discard
+			err = errors.Join(err, c.takeWarnings())
+		}
+		err = errors.Join(err, c.end())
 	})
 	return err
 }
@@ -187,13 +204,3 @@ func (c *Cluster) closeAfter(t testing.TB) {
 		}
 	})
 }
-
-// warnOfFailure prints and returns a failed check that the caller may discard.
-func warnOfFailure(err error) error {
-	if err != nil {
-		warn("a check has failed, even if the test passes: %v", err)
-	}
-	return err
-}
-
-func warn(format string, args ...any) { fmt.Fprintf(os.Stderr, "klamm: "+format+"\n", args...) }

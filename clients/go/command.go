@@ -58,7 +58,7 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 		return nil, errors.New("klamm: RunCommand needs a program in Args")
 	}
 	if command.StopStatus != nil && runtime.GOOS == "windows" {
-		warn("StopStatus is not checked on Windows, where Stop kills the command")
+		c.warn("StopStatus is not checked on Windows, where Stop kills the command")
 	}
 	servers := c.addresses().BootstrapServers
 	fill := strings.NewReplacer("{bootstrap_servers}", servers).Replace
@@ -112,10 +112,15 @@ func commandName(words []string) string {
 }
 
 // Output returns the last 4 MB that a command has printed since its latest start, on standard output and standard error.
-// It is empty for a function.
+// It warns if there was more. It is empty for a function.
 func (a *Application) Output() string {
 	if p := a.current.Load().process; p != nil {
-		return p.printed()
+		output := p.printed()
+		if p.isCut.Load() && !p.hasWarnedOfCut.Swap(true) {
+			a.cluster.warn("the output of %s lacks its beginning, because klamm keeps only the last 4 MB: "+
+				"to search all of it, let the command write to a file", a.name)
+		}
+		return output
 	}
 	return ""
 }
@@ -136,6 +141,8 @@ type process struct {
 	copied   chan struct{} // closed when the output has ended
 	// exitSummary says how a failed command has exited, without its output. It is set by await.
 	exitSummary string
+
+	isCut, hasWarnedOfCut atomic.Bool
 
 	mu        sync.Mutex
 	output    []byte
@@ -170,6 +177,7 @@ func (p *process) copyOutput(pipe *os.File) {
 		p.mu.Lock()
 		p.output = append(p.output, chunk[:size]...)
 		p.sinceStop += size
+		p.isCut.CompareAndSwap(false, len(p.output) > outputMax)
 		p.output = p.output[max(len(p.output)-outputMax, 0):]
 		p.mu.Unlock()
 		if room > 0 {
@@ -243,7 +251,7 @@ func (p *process) await(l *launch, c *Cluster, stopStatus *int) error {
 	}
 	if !isFailed {
 		reason, _ := c.redact(doubt)
-		warn("%s may have failed: %s\nthe command has ended with %v%s%s", l.name, reason, p.cmd.ProcessState, how, output)
+		c.warn("%s may have failed: %s\nthe command has ended with %v%s%s", l.name, reason, p.cmd.ProcessState, how, output)
 		return nil
 	}
 	if err == nil {

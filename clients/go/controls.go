@@ -48,7 +48,7 @@ func (c *Cluster) Control(ctx context.Context, name string, args Args, result an
 	}
 	send := func(ctx context.Context) error {
 		warnings, err := c.send(ctx, name, args, timeoutOf(ctx, name), result)
-		printWarnings(warnings)
+		c.warnOfAll(warnings)
 		c.trackFailure(name, args, err)
 		return err
 	}
@@ -81,8 +81,17 @@ func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	// A timeout among the arguments can have units, which only klamm reads. It applies unless there is a deadline.
-	if _, hasDeadline := ctx.Deadline(); hasDeadline || args["timeout"] == nil {
-		longer, cancel = context.WithTimeout(longer, timeout+responseTime)
+	// klamm adds "during" to the timeout, but a deadline includes it.
+	seconds, isInSeconds := args["during"].(float64)
+	during := time.Duration(seconds * float64(time.Second))
+	_, hasDeadline := ctx.Deadline()
+	if hasDeadline && during > timeout {
+		return nil, fmt.Errorf("klamm: the context ends before the check for %v does: %w", during, context.DeadlineExceeded)
+	} else if hasDeadline && args["timeout"] == nil {
+		all["timeout"] = (timeout - during).Seconds()
+	}
+	if hasDeadline || (args["timeout"] == nil && (isInSeconds || args["during"] == nil)) {
+		longer, cancel = context.WithTimeout(longer, timeout+during+responseTime)
 		defer cancel()
 	}
 	defer context.AfterFunc(ctx, func() {
@@ -99,6 +108,7 @@ func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time
 	if ctx.Value(isOwnKey{}) == nil {
 		c.observe(name, body)
 	}
+	c.trackAbsence(name, args, body)
 	if name == "node" {
 		c.followRelocation(body)
 	}
@@ -132,12 +142,6 @@ func (c *Cluster) post(ctx context.Context, name string, args Args) (body []byte
 	return body, warnings, err
 }
 
-func printWarnings(warnings []string) {
-	for _, text := range warnings {
-		warn("%s", text)
-	}
-}
-
 func call[R any](ctx context.Context, c *Cluster, name string, args Args) (R, error) {
 	var result R
 	err := c.Control(ctx, name, args, &result)
@@ -160,6 +164,12 @@ func (c *Cluster) Reset(ctx context.Context) error {
 // ResetKeeping is Reset, but keeps some of "users", "acls", "quotas" and "settings" as they are now.
 func (c *Cluster) ResetKeeping(ctx context.Context, kept ...string) error {
 	return c.Control(ctx, "reset", Args{"keep": kept}, nil)
+}
+
+// ResetKeepingTopics is ResetKeeping, but only empties the topics that are not declared, such as those that the
+// application has created at its startup. They keep their partitions and settings.
+func (c *Cluster) ResetKeepingTopics(ctx context.Context, alsoKept ...string) error {
+	return c.Control(ctx, "reset", Args{"keep_topics": true, "keep": alsoKept}, nil)
 }
 
 // CreateTopic returns when the topic accepts records.
@@ -221,6 +231,12 @@ func (c *Cluster) SeekWith(ctx context.Context, group, topic string, partition i
 // Offsets returns a group's committed offsets and lag in one topic, or for "" in all topics that it reads.
 func (c *Cluster) Offsets(ctx context.Context, group, topic string) (GroupOffsets, error) {
 	return call[GroupOffsets](ctx, c, "offsets", Args{"group": group, "topic": unless(topic, "")})
+}
+
+// Settlements returns which records a share group has accepted, rejected or dropped since the last reset,
+// in one topic, or for "" in all.
+func (c *Cluster) Settlements(ctx context.Context, group, topic string) (Settlements, error) {
+	return call[Settlements](ctx, c, "settlements", Args{"group": group, "topic": unless(topic, "")})
 }
 
 // Requests returns what clients have sent since the last reset, and what they got back, oldest first.
@@ -290,6 +306,23 @@ func (c *Cluster) WaitForPartitionRecords(ctx context.Context, topic string, par
 // CheckMaxRecords returns an error if a topic has more committed records. A topic that does not exist has none.
 func (c *Cluster) CheckMaxRecords(ctx context.Context, topic string, records int) error {
 	return c.Control(ctx, "wait", Args{"topic": topic, "max_records": records}, nil)
+}
+
+// CheckMaxRecordsDuring is CheckMaxRecords, but keeps checking for a time, for an application that may write later.
+// If the context has a deadline, it must allow for that time.
+func (c *Cluster) CheckMaxRecordsDuring(ctx context.Context, topic string, records int, during time.Duration) error {
+	return c.Control(ctx, "wait", Args{"topic": topic, "max_records": records, "during": during.Seconds()}, nil)
+}
+
+// Recheck repeats the checks for absence of one topic, or for "" of all, and warns if one has returned too early.
+// The end of a test does this too.
+func (c *Cluster) Recheck(ctx context.Context, topic string) (Rechecked, error) {
+	return call[Rechecked](ctx, c, "recheck", Args{"topic": unless(topic, "")})
+}
+
+// WaitForInSync waits until all replicas of one topic, or for "" of all topics, are in sync.
+func (c *Cluster) WaitForInSync(ctx context.Context, topic string) error {
+	return c.Control(ctx, "wait", Args{"in_sync": true, "topic": unless(topic, "")}, nil)
 }
 
 // WaitForFault waits until a rule has applied at least so often. With 0 it returns the state at once.

@@ -99,6 +99,18 @@ func (c *Cluster) ProduceWith(ctx context.Context, topic string, options Produce
 			plain, messages = append(plain, data(value)), append(messages, Message{Value: value})
 		}
 	}
+	var converted []any
+	for _, m := range messages {
+		if options.KeySchema != nil || m.KeySchema != nil {
+			converted = append(converted, m.Key, options.Key)
+		}
+		if options.ValueSchema != nil || m.ValueSchema != nil {
+			converted = append(converted, m.Value)
+		}
+	}
+	if types := typesIn(converted...); types != nil {
+		args["types"] = types
+	}
 	// The report's timeline shows the arguments, so send the shortest form.
 	if hasFields {
 		args["records"] = messages
@@ -240,6 +252,9 @@ func find[R listed](ctx context.Context, c *Cluster, topic string, query Query, 
 			where["headers"] = byName
 		}
 		args["where"] = where
+		if types := typesIn(query.Where["key"], query.Where["value"]); types != nil {
+			args["types"] = types
+		}
 	}
 	if query.Count == NoWait || (query.Count >= 0 && len(predicates) > 0) {
 		args["count"] = 0
@@ -281,7 +296,7 @@ func poll[R listed](ctx context.Context, c *Cluster, topic string, args Args, wa
 			return !verdicts[record.identity()]
 		})
 		if len(matching) >= wanted {
-			printWarnings(warnings) // only those of the last reading, or each poll would repeat them
+			c.warnOfAll(warnings) // only those of the last reading, or each poll would repeat them
 			return matching, nil
 		}
 		if !time.Now().Before(deadline) {

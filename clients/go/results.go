@@ -225,6 +225,29 @@ func (p *PartitionOffset) UnmarshalJSON(data []byte) error {
 	return json.Unmarshal(data, (*fields)(p))
 }
 
+// Settlements has the records that a share group has settled: their number by outcome, and each one by partition and offset.
+type Settlements struct {
+	Group                       string
+	Accepted, Rejected, Dropped int
+	Records                     []Settlement
+}
+
+// A Settlement says how a record was settled, and how often it was delivered.
+type Settlement struct {
+	Topic     string
+	Partition int
+	Offset    int64
+	// Outcome is "accepted", "rejected", or "dropped" if the record has run out of delivery attempts.
+	Outcome    string
+	Deliveries int
+}
+
+// Rechecked counts the checks for absence that [Cluster.Recheck] has repeated, and those that had returned too early.
+type Rechecked struct {
+	Checks   int
+	TooEarly int `json:"too_early"`
+}
+
 // A RequestLog lists requests, oldest first. Dropped counts older ones that may have matched, but are no longer kept.
 type RequestLog struct {
 	Requests []LoggedRequest

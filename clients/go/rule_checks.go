@@ -104,10 +104,10 @@ func (c *Cluster) check(rules []trackedRule, removesAll bool) (kept []trackedRul
 		isMissed := state.Hits+state.HitsBeforeReset == 0 && !state.IsOptional
 		switch {
 		case err != nil: // the test may have killed the cluster on purpose
-			warn("cannot check whether fault %d has applied: %v", r.id, err)
+			c.warn("cannot check whether fault %d has applied: %v", r.id, err)
 			continue
 		case isMissed && r.isInspected:
-			warn("%s. If that is intended, make the rule optional", state.Text)
+			c.warn("%s. If that is intended, make the rule optional", state.Text)
 		case isMissed || state.Failure != "":
 			failures = errors.Join(failures, errors.New(state.Text))
 		case !removesAll:

@@ -117,7 +117,7 @@ func (c *Cluster) warnOfCanceledWork(name string, err error, stoppedMs int64) {
 	}
 	if !isLagKnown || slices.ContainsFunc(report.Groups, isLeftBehind) {
 		text, _ := c.redact(err.Error())
-		warn("%s may have failed: it has returned %q, and may have left records uncommitted", name, text)
+		c.warn("%s may have failed: it has returned %q, and may have left records uncommitted", name, text)
 	}
 }
 

@@ -22,8 +22,16 @@ type watch struct {
 	report, beforeReset string
 }
 
+func (w *watch) isWithin(parent *watch) bool {
+	return strings.HasPrefix(w.t.Name(), parent.t.Name()+"/")
+}
+
+// hasPassed needs the lock of w.
+func (w *watch) hasPassed() bool { return !w.t.Failed() && !w.t.Skipped() && w.failures == nil }
+
 // Watch is for a test that shares a cluster. When the test ends, the applications that it has started are stopped,
-// and its pauses, isolations and expired certificates are undone.
+// its checks for absence are repeated, and its pauses, isolations and expired certificates are undone.
+// A test that does not pass also ends its outage.
 // It fails if an application has crashed unnoticed, a rule never applied, or a rule's control has failed.
 // The rules of a test that does not pass are removed. The log of a failed test gets the report for the time since this call.
 func (c *Cluster) Watch(t testing.TB) {
@@ -46,6 +54,9 @@ func (c *Cluster) watch(t testing.TB, since time.Time) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		c.settle(w, isLast)
+		if isLast {
+			c.takeFailures(func(f failure) bool { return f.owner != nil }) // a test that has passed leaves its outage
+		}
 		if w.failures != nil && !t.Skipped() {
 			t.Error(w.failures)
 		}
@@ -69,16 +80,29 @@ func (c *Cluster) settle(w *watch, isLast bool) {
 		w.failures = errors.Join(w.failures, c.crashes())
 		takeReport()
 	}
+	endWarnings := func() {
+		if warned := c.takeWarnings(); w.hasPassed() {
+			w.failures = warned
+		}
+		takeReport()
+		isFailed := !w.hasPassed()
+		c.undoFailures(func(f failure) bool { return f.owner == w && f.outlastsPassedTest && isFailed })
+	}
 	if !isLast {
+		if c.isInnermost(w) {
+			endWarnings()
+		}
 		return
 	}
-	hasPassed := !w.t.Failed() && !w.t.Skipped() && w.failures == nil
-	kept, unused := c.check(c.take(func(r trackedRule) bool { return r.isOfTest }), !hasPassed)
+	kept, unused := c.check(c.take(func(r trackedRule) bool { return r.isOfTest }), !w.hasPassed())
 	w.failures = errors.Join(w.failures, unused)
 	takeReport()
-	c.undoFailures(func(f failure) bool { return f.isOfTest }) // first, because an application may wait for a paused node
+	// First, because an application may wait for a paused node.
+	isFailed := !w.hasPassed()
+	c.undoFailures(func(f failure) bool { return f.owner != nil && (!f.outlastsPassedTest || isFailed) })
 	w.failures = errors.Join(w.failures, c.stopApplications(func(a *Application) bool { return a.isOfTest }))
-	takeReport()
+	c.endChecks(w.hasPassed())
+	endWarnings()
 	if w.failures != nil {
 		_, _ = c.check(kept, true)
 		return
@@ -93,7 +117,7 @@ func (c *Cluster) isInnermost(w *watch) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return !slices.ContainsFunc(c.watches, func(other *watch) bool {
-		return other != w && !strings.HasPrefix(w.t.Name(), other.t.Name()+"/")
+		return other != w && !w.isWithin(other)
 	})
 }
 
@@ -113,6 +137,9 @@ func (c *Cluster) beforeReset() {
 			}
 		}
 		w.mu.Unlock()
+	}
+	if len(watches) > 0 {
+		c.warnOfReset(watches[len(watches)-1])
 	}
 }
 

@@ -31,8 +31,8 @@ CHECKS = {"wait", "records", "requests"}
 OTHER_CONTROLS = {
     "add_partitions", "advance", "clear", "compact", "create_topic", "delete_records", "delete_topic", "end_outage",
     "end_transaction", "events", "expel", "expire_sessions", "expire_tokens", "move", "node", "note", "offsets",
-    "outage", "produce", "rebalance", "recover", "report", "reset", "restore", "rotate_certificates", "seek",
-    "snapshot",
+    "outage", "produce", "rebalance", "recheck", "recover", "report", "reset", "restore", "rotate_certificates",
+    "seek", "settlements", "snapshot",
 }  # fmt: skip
 """The controls that only change or describe the cluster."""
 
@@ -95,7 +95,8 @@ def test_controls(language, read):
     assert offered.keys() == CONTROLS.keys()
     declared = {(name, each.name) for name, control in CONTROLS.items() for each in control.parameters}
     differences = declared ^ {(name, argument) for name, arguments in offered.items() for argument in arguments}
-    assert {each for each in differences if each[0] != "fault" and each[1] != "timeout"} == NOT_OFFERED[language]
+    undeclared = "timeout", "types"  # every control has a timeout, and the control port takes the types out
+    assert {each for each in differences if each[0] != "fault" and each[1] not in undeclared} == NOT_OFFERED[language]
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,113 @@
+package klamm_test
+
+// What happens at the end of a test: checks are repeated, an outage ends, and warnings can fail it.
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	klamm "klamm.dev/klamm/clients/go"
+)
+
+// writeLate delivers a record of the year 1970, as a client does that has made it before a check.
+func writeLate(c *klamm.Cluster, topic string) {
+	number := func(n int) []byte { return binary.BigEndian.AppendUint32(nil, uint32(n)) }
+	batch := must(hex.DecodeString("00000000000000000000003cffffffff02da9bb46a00000000000000000000000003e800000000000003e8ffffffffffffffffffffffffffff000000011400000001086c61746500"))
+	// Produce v3 without a client id and a transaction, with acks=1, for one topic and its partition 0.
+	head := must(hex.DecodeString("0000000300000001ffffffff00010000753000000001"))
+	request := slices.Concat(head, number(len(topic))[2:], []byte(topic), number(1), number(0), number(len(batch)), batch)
+	connection := must(net.Dial("tcp", c.BootstrapServers()[0]))
+	defer connection.Close()
+	must(connection.Write(append(number(len(request)), request...)))
+	must(connection.Read(make([]byte, 1)))
+}
+
+func TestWarningsCanFailTheirTest(t *testing.T) {
+	t.Setenv("KLAMM_FAIL_ON_WARNINGS", "1")
+	c, ctx := launch(t, klamm.Options{Topics: []string{"dead", "other"}}), within(t, 5*time.Minute)
+
+	must(c.PauseNodeWith(ctx, 1, klamm.FailureOptions{NoFailover: true}))
+	contains(t, failuresOf(t, c, func() { ok(c.Reset(ctx)) }), "ends the pause of node 1")
+	equal(t, failuresOf(t, c, func() {
+		must(c.PauseNodeWith(ctx, 1, klamm.FailureOptions{NoFailover: true}))
+		ok(c.Reset(ctx))
+	}), "")
+
+	contains(t, failuresOf(t, c, func() {
+		c.Run(func(ctx context.Context) error {
+			<-ctx.Done()
+			writeLate(c, "dead")
+			return nil
+		})
+		ok(c.CheckMaxRecords(ctx, "dead", 0))
+	}), "klamm has warned")
+
+	failed := &recorder{TB: t, failed: true}
+	c.Watch(failed)
+	must(c.Records(ctx, "other"))
+	writeLate(c, "other")
+	equal(t, strings.Contains(failed.end(), "klamm has warned"), false)
+	equal(t, must(c.Recheck(ctx, "")), klamm.Rechecked{})
+
+	attached := must(klamm.Connect(ctx, c.ControlURL()))
+	contains(t, failuresOf(t, attached, func() {
+		defer attached.Close()
+		must(attached.FindRecords(ctx, "dead", klamm.Query{Where: klamm.Args{}}))
+	}), "where is empty")
+
+	attached = must(klamm.Connect(ctx, c.ControlURL()))
+	ok(attached.CheckMaxRecords(ctx, "other", 1))
+	writeLate(c, "other")
+	contains(t, attached.Close(), "klamm has warned")
+
+	t.Setenv("KLAMM_FAIL_ON_WARNINGS", "yes")
+	_, err := klamm.Connect(ctx, c.ControlURL())
+	contains(t, err, `KLAMM_FAIL_ON_WARNINGS must be 1, true, 0 or false, not "yes"`)
+}
+
+func TestAWarningIsOnlyPrintedByDefault(t *testing.T) {
+	t.Setenv("KLAMM_FAIL_ON_WARNINGS", "0")
+	c, ctx := launch(t, klamm.Options{}), within(t, 5*time.Minute)
+	must(c.PauseNodeWith(ctx, 1, klamm.FailureOptions{NoFailover: true}))
+	contains(t, standardError(t, func() { equal(t, failuresOf(t, c, func() { ok(c.Reset(ctx)) }), "") }), "ends the pause")
+}
+
+func TestOnlyATestThatHasPassedLeavesItsOutage(t *testing.T) {
+	t.Parallel()
+	c, ctx := launch(t, klamm.Options{}), within(t, 5*time.Minute)
+	run := func(t *testing.T, hasFailed bool, cause func()) int {
+		test := &recorder{TB: t, failed: hasFailed}
+		c.Watch(test)
+		cause()
+		test.end()
+		return len(must(c.EndOutage(ctx)))
+	}
+	outage := func() { must(c.Outage(ctx)) }
+	equal(t, []int{run(t, true, outage), run(t, false, outage), run(t, true, func() { ok(c.KillNode(ctx, 1)) })}, []int{0, 1, 0})
+	c.Watch(t)
+	t.Run("subtest", func(t *testing.T) { equal(t, run(t, true, outage), 0) })
+}
+
+func TestResetKeepingTopicsAndSettlements(t *testing.T) {
+	t.Parallel()
+	c, ctx := klamm.Start(t, klamm.Options{Groups: []string{"workers:share"}}), within(t, 5*time.Minute)
+	must(c.Produce(ctx, "kept", "tea"))
+	ok(c.ResetKeepingTopics(ctx))
+	equal(t, must(c.Records(ctx, "kept")), []klamm.Record{})
+	equal(t, must(c.Settlements(ctx, "workers", "")), klamm.Settlements{Group: "workers", Records: []klamm.Settlement{}})
+}
+
+func TestOutputThatWasCutSaysSo(t *testing.T) {
+	c, ctx := klamm.Start(t), within(t, 5*time.Minute)
+	for size, isCut := range map[string]bool{"5000000": true, "1": false} {
+		application := must(c.RunCommand(shell("head -c " + size + ` /dev/zero | tr '\0' ' '`)))
+		ok(application.Wait(ctx))
+		equal(t, strings.Contains(standardError(t, func() { application.Output() }), "lacks its beginning"), isCut)
+	}
+}
