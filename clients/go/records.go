@@ -9,11 +9,15 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 )
 
 const pollInterval = 20 * time.Millisecond
+
+// endedIntro precedes the applications that have ended, which the cluster adds to the note of a timeout.
+const endedIntro = "; note that "
 
 // A Message is a record to write.
 //
@@ -304,7 +308,10 @@ func poll[R listed](ctx context.Context, c *Cluster, topic string, args Args, wa
 				reason = shortage(topic, len(matching), wanted, records)
 			}
 			message := fmt.Sprintf("records timed out after %g s: %s", timeout.Seconds(), reason)
-			_ = c.NoteWith(context.Background(), message, NoteOptions{Topic: topic})
+			noted, _ := call[TimelineEntry](context.Background(), c, "note", Args{"text": message, "topic": topic})
+			if _, ended, hasEnded := strings.Cut(noted.Text, endedIntro); hasEnded {
+				message += endedIntro + ended
+			}
 			saw, _ := json.Marshal(Args{"topic": topic, "records": len(matching)})
 			return nil, &ControlError{Status: http.StatusRequestTimeout, Message: message, Saw: saw}
 		}

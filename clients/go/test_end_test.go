@@ -81,17 +81,17 @@ func TestAWarningIsOnlyPrintedByDefault(t *testing.T) {
 func TestOnlyATestThatHasPassedLeavesItsOutage(t *testing.T) {
 	t.Parallel()
 	c, ctx := launch(t, klamm.Options{}), within(t, 5*time.Minute)
-	run := func(t *testing.T, hasFailed bool, cause func()) int {
+	run := func(t *testing.T, hasFailed bool, cause func()) bool {
 		test := &recorder{TB: t, failed: hasFailed}
 		c.Watch(test)
 		cause()
 		test.end()
-		return len(must(c.EndOutage(ctx)))
+		return status(c.EndOutage(ctx)) == 409 // all nodes are running
 	}
 	outage := func() { must(c.Outage(ctx)) }
-	equal(t, []int{run(t, true, outage), run(t, false, outage), run(t, true, func() { ok(c.KillNode(ctx, 1)) })}, []int{0, 1, 0})
+	equal(t, []bool{run(t, true, outage), run(t, false, outage), run(t, true, func() { ok(c.KillNode(ctx, 1)) })}, []bool{true, false, true})
 	c.Watch(t)
-	t.Run("subtest", func(t *testing.T) { equal(t, run(t, true, outage), 0) })
+	t.Run("subtest", func(t *testing.T) { equal(t, run(t, true, outage), true) })
 }
 
 func TestResetKeepingTopicsAndSettlements(t *testing.T) {
@@ -101,6 +101,20 @@ func TestResetKeepingTopicsAndSettlements(t *testing.T) {
 	ok(c.ResetKeepingTopics(ctx))
 	equal(t, must(c.Records(ctx, "kept")), []klamm.Record{})
 	equal(t, must(c.Settlements(ctx, "workers", "")), klamm.Settlements{Group: "workers", Records: []klamm.Settlement{}})
+}
+
+func TestATimeoutNamesAnApplicationThatHasEnded(t *testing.T) {
+	t.Parallel()
+	c, ctx := klamm.Start(t), within(t, 5*time.Minute)
+	timeout := func() string {
+		_, err := c.FindRecords(within(t, 50*time.Millisecond), "absent", klamm.Query{}, func(klamm.Record) bool { return true })
+		return err.Error()
+	}
+	application := c.Run(func(context.Context) error { return nil })
+	ok(application.Wait(ctx))
+	contains(t, timeout(), "has ended without an error")
+	ok(application.Stop(ctx))
+	equal(t, strings.Contains(timeout(), "has ended"), false)
 }
 
 func TestOutputThatWasCutSaysSo(t *testing.T) {

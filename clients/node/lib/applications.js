@@ -300,7 +300,8 @@ class Application {
     const wasRunning = this.#isRunning;
     if (launch && !launch.isStopping) {
       launch.isStopping = true;
-      if (this.#isRunning) await this.#supervisor.note(`the test stops ${this.name}`);
+      // If it has ended by itself, the timeline needs no line, but later timeouts must not name it.
+      await this.#supervisor.note(`the test stops ${this.name}`, this.#isRunning ? {} : { isRecorded: false });
       launch.interrupt(); // even a function that has returned may have left a listener on its signal
     }
     if (this.#isRunning && !(await resolvesWithin(this.#ended, limitMs))) {

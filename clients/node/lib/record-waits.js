@@ -34,8 +34,9 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
     if (now() >= deadline) {
       const reason = missing ?? shortage(topic, matching.length, wanted, records);
       const message = wellFormed(`records timed out after ${limitMs / 1000} s: ${reason}`);
-      await cluster.note(message, { topic });
-      throw new ControlError(message, 408, { topic, records: matching.length });
+      const { text } = await cluster.note(message, { topic });
+      const ended = /; note that .*/s.exec(text)?.[0] ?? ""; // the cluster adds the applications that have ended
+      throw new ControlError(message + ended, 408, { topic, records: matching.length });
     }
     // Reading a large topic again and again must leave the application time to run.
     await sleep(Math.max(Math.min(Math.max(POLL_MS, now() - began), deadline - now()), 0));

@@ -56,11 +56,11 @@ test("stop() repeats the checks outside a test", async (t) => {
 
 test("only a test that has passed leaves its outage, even if it is a subtest", async () => {
   const parent = watcherOf().begin(() => undefined, "parent");
-  for (const [outcome, nodes] of [["failed", []], ["passed", [1]]]) {
+  for (const [outcome, isLeft] of [["failed", false], ["passed", true]]) {
     const child = watcherOf().begin(() => undefined, "parent > child");
     await cluster.outage(slow);
     await watcherOf().end(child, outcome);
-    assert.deepEqual(await cluster.endOutage(), { nodes });
+    assert.equal(await cluster.endOutage().then(() => true, (error) => error.status !== 409), isLeft);
   }
   await watcherOf().end(parent, "passed");
 });
@@ -94,6 +94,15 @@ test("an object of another cluster is refused", async (t) => {
     await assert.rejects(use, /belongs to another cluster/);
   }
   await attached.clear(fault);
+});
+
+test("a timeout names an application that has ended, until the test stops it", async () => {
+  const timeout = () => cluster.records("absent", { where: () => true, timeout: 50 }).catch((error) => error.message);
+  const application = await cluster.run(() => {});
+  await application.wait(slow);
+  assert.match(await timeout(), /has ended without an error/);
+  await application.stop();
+  assert.doesNotMatch(await timeout(), /has ended/);
 });
 
 test("output that was cut says so", async (t) => {

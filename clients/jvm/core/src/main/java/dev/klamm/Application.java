@@ -92,6 +92,10 @@ public final class Application implements AutoCloseable {
         if (needsStop) {
             supervisor.stopped();
         }
+        if (stopped != null && stopped.endedName != null) {
+            supervisor.dismiss(stopped.endedName);
+            stopped.endedName = null;
+        }
         throwIfCrashed();
     }
 
@@ -252,8 +256,13 @@ public final class Application implements AutoCloseable {
         } else if (followed instanceof TaskLaunch task && task.hasLeftThreads()) {
             supervisor.note(name + " has returned, and goes on in other threads");
         } else {
-            supervisor.noteEnd(name + " has ended without an error");
+            noteEnd(followed);
         }
+    }
+
+    private void noteEnd(Launch followed) {
+        supervisor.noteEnd(name + " has ended without an error");
+        followed.endedName = name;
     }
 
     /** Only warns of a crash, because a test may expect it. */
@@ -264,10 +273,12 @@ public final class Application implements AutoCloseable {
             if (state.endsWith("ERROR")) {
                 Controls.warn(name + " may have failed: Kafka Streams has shut down in the state ERROR; its log has "
                         + "the exception");
-                supervisor.noteEnd(name + " has ended in Kafka Streams' state ERROR");
+                // The cluster takes the whole text as the name, unless it has the usual ending.
+                followed.endedName = name + " has ended in Kafka Streams' state ERROR";
+                supervisor.noteEnd(followed.endedName);
                 return;
             } else if (state.equals("NOT_RUNNING")) {
-                supervisor.noteEnd(name + " has ended without an error");
+                noteEnd(followed);
                 return;
             }
         }

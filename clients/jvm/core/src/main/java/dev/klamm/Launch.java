@@ -11,6 +11,8 @@ abstract class Launch {
     final long startedMs = System.currentTimeMillis();
     /** A group that some consumer had left unasked before the stop, or null. */
     volatile String leftGroup;
+    /** The name under which timeouts mention that it has ended by itself, or null. */
+    volatile String endedName;
     /** Why the application may have failed, or null. It is set by {@link #run}. */
     String doubt;
     volatile boolean isStopping;

@@ -13,6 +13,8 @@ import java.util.function.Predicate;
 /** Waits for the records that a test's predicate accepts. The predicate runs in the test, so this polls the cluster. */
 final class RecordPoll {
     private static final long POLL_NANOS = Duration.ofMillis(20).toNanos();
+    /** The cluster adds the applications that have ended to the note of a timeout, after these words. */
+    private static final String ENDED_INTRO = "; note that ";
 
     private final Controls controls;
     private final Map<String, Object> reading;
@@ -86,7 +88,8 @@ final class RecordPoll {
         String seconds = BigDecimal.valueOf(controls.timeout("records").toMillis(), 3).stripTrailingZeros()
                 .toPlainString();
         String message = "records timed out after " + seconds + " s: " + (missingTopic == null ? reason : missingTopic);
-        controls.note(Json.wellFormed(message), false, topic);
-        return new ControlException(message, 408, Json.of("topic", topic, "records", count));
+        String noted = Json.string(controls.call("note", "text", Json.wellFormed(message), "topic", topic), "text");
+        String ended = noted.contains(ENDED_INTRO) ? noted.substring(noted.lastIndexOf(ENDED_INTRO)) : "";
+        return new ControlException(message + ended, 408, Json.of("topic", topic, "records", count));
     }
 }

@@ -58,6 +58,11 @@ final class Supervisor {
         note(text, false, "", true);
     }
 
+    /** Keeps later timeouts from naming an application that had ended by itself. The timeline gets no line. */
+    void dismiss(String name) {
+        redact("the test stops " + name, reason -> "");
+    }
+
     private void note(String text, boolean isCause, String output, boolean hasEnded) {
         try {
             controls.noteApplication(text, isCause, output, hasEnded);

@@ -2,6 +2,8 @@ package dev.klamm;
 
 import static dev.klamm.StandardError.printedBy;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import dev.klamm.junit.KlammExtension;
@@ -80,6 +82,23 @@ class LostValuesTest {
         assertEquals("", printedBy(quiet::output));
     }
 
+    private static String timeout() {
+        return assertThrows(ControlException.class, () -> klamm.within(Duration.ofMillis(50))
+                .records(RecordQuery.of("absent"), record -> true)).getMessage();
+    }
+
+    @Test
+    void aTimeoutNamesAnApplicationThatHasEnded() {
+        Application application = klamm.run(() -> { });
+        application.waitFor();
+        assertTrue(timeout().contains(application + " has ended"));
+        application.stop();
+        var stopped = new CompletableFuture<>();
+        Application background = klamm.run(() -> new Thread(stopped::join).start(), () -> stopped.complete(null));
+        background.waitFor();
+        assertFalse(timeout().contains("has ended"));
+    }
+
     @Test
     void aCrashOfKafkaStreamsGetsAWarning() {
         var topology = new StreamsBuilder();
@@ -96,11 +115,12 @@ class LostValuesTest {
         });
         Application application = klamm.run(streams::start, streams::close);
         klamm.within(Duration.ofMinutes(1)).awaitMembers("counter", 1);
-        assertEquals(-1, klamm.report().indexOf(application + " has ended"));
+        assertFalse(timeout().contains("has ended"));
         assertWarns("Kafka Streams has shut down in the state ERROR", () -> {
             klamm.produce("input", "no integer");
             crashed.orTimeout(1, TimeUnit.MINUTES).join();
             application.stop();
         });
+        assertFalse(timeout().contains("has ended"));
     }
 }
