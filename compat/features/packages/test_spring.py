@@ -135,6 +135,14 @@ def test_both_brokers_pass_the_same_tests(tmp_path, boot, broker):
     assert ("klamm: ignored: " in output) == (broker == "klamm") and FRAME not in output
 
 
+def test_the_guides_recipes_tell_a_buggy_listener_from_a_correct_one(tmp_path):
+    shutil.copytree(PROJECTS / "spring-recipes", tmp_path, dirs_exist_ok=True)
+    starters = [f"org.springframework.boot:spring-boot-starter-{name}" for name in ("test", "json")]
+    output = Maven(tmp_path).test("3.5.7", [*starters, SPRING, KLAMM])
+    assert passed(tmp_path) == 4
+    assert "klamm: " not in output
+
+
 @pytest.mark.parametrize(
     ("version", "junit", "keeps_test_library"),
     [("4.1.1", "6.0.3", False), ("4.0.5", "6.0.3", False), ("3.3.10", "5.11.4", True)],
