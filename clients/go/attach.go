@@ -54,6 +54,7 @@ func Connect(ctx context.Context, controlURL string) (*Cluster, error) {
 	if err := c.describe(request); err != nil {
 		return nil, fmt.Errorf("klamm: cannot attach to %s: %w", request.URL.Host, err)
 	}
+	c.isAttached = true
 	c.ready.Control, c.end = controlURL, func() error { return nil }
 	return c, nil
 }

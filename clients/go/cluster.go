@@ -40,7 +40,7 @@ type Cluster struct {
 	end     func() error // stops the cluster, or detaches from it
 	closing sync.Once
 
-	failsOnWarnings bool
+	isAttached, failsOnWarnings bool
 
 	mu            sync.Mutex
 	watches       []*watch // the tests that are running
@@ -188,8 +188,8 @@ func (c *Cluster) close() (err error) {
 		c.mu.Unlock()
 		err = errors.Join(unused, c.crashes(), c.stopApplications(func(*Application) bool { return true }))
 		c.endChecks(err == nil && !slices.ContainsFunc(watches, func(w *watch) bool { return w.t.Failed() }))
-		c.takeFailures(func(failure) bool { return true })
-		if len(watches) == 0 { // otherwise the test's end takes them, which no deferred call can discard
+		c.takeFailures(func(failure) bool { return !c.isAttached }) // a test that fails can still end an attached one's outage
+		if len(watches) == 0 {                                      // otherwise the test's end takes them, which no deferred call can discard
 			err = errors.Join(err, c.takeWarnings())
 		}
 		err = errors.Join(err, c.end())

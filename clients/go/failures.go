@@ -53,7 +53,7 @@ func failureOf(control string, args Args) (failure, bool) {
 		f.outlastsPassedTest = true
 		return f, true
 	case "outage":
-		return failure{control: "end_outage", endedBy: []string{"end_outage", "reset", "restore"}, outlastsPassedTest: true}, true
+		return failure{control: "end_outage", endedBy: []string{"end_outage", "reset", "restore"}, text: "the outage", outlastsPassedTest: true}, true
 	case "rotate_certificates":
 		return failure{control: control, endedBy: append(recoveries, control), text: "the expired certificate"}, fmt.Sprint(args["expired"]) == "true"
 	case "fault":

@@ -61,6 +61,13 @@ func TestWarningsCanFailTheirTest(t *testing.T) {
 		must(attached.FindRecords(ctx, "dead", klamm.Query{Where: klamm.Args{}}))
 	}), "where is empty")
 
+	must(c.FindRecords(ctx, "dead", klamm.Query{Where: klamm.Args{}}))
+	t.Run("skipped", func(t *testing.T) {
+		c.Watch(t)
+		t.SkipNow()
+	})
+	contains(t, failuresOf(t, c, func() {}), "where is empty")
+
 	attached = must(klamm.Connect(ctx, c.ControlURL()))
 	ok(attached.CheckMaxRecords(ctx, "other", 1))
 	writeLate(c, "other")
@@ -90,6 +97,13 @@ func TestOnlyATestThatHasPassedLeavesItsOutage(t *testing.T) {
 	}
 	outage := func() { must(c.Outage(ctx)) }
 	equal(t, []bool{run(t, true, outage), run(t, false, outage), run(t, true, func() { ok(c.KillNode(ctx, 1)) })}, []bool{true, false, true})
+	attached, test := must(klamm.Connect(ctx, c.ControlURL())), &recorder{TB: t, failed: true}
+	attached.Watch(test)
+	must(attached.Outage(ctx))
+	ok(attached.Close())
+	test.end()
+	equal(t, status(c.EndOutage(ctx)), 409)
+
 	c.Watch(t)
 	t.Run("subtest", func(t *testing.T) { equal(t, run(t, true, outage), true) })
 }

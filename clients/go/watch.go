@@ -15,6 +15,8 @@ import (
 type watch struct {
 	t     testing.TB
 	since time.Time
+	// earlierWarnings are those that were waiting for a test when this one began.
+	earlierWarnings []string
 
 	mu       sync.Mutex
 	failures error
@@ -45,6 +47,7 @@ func (c *Cluster) watch(t testing.TB, since time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.watches = append(c.watches, w)
+	w.earlierWarnings = slices.Clone(c.warnings)
 	t.Cleanup(func() {
 		t.Helper()
 		c.mu.Lock()
@@ -54,6 +57,11 @@ func (c *Cluster) watch(t testing.TB, since time.Time) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		c.settle(w, isLast)
+		if t.Skipped() { // it cannot fail, so it leaves them to a later test
+			c.mu.Lock()
+			c.warnings = append(c.warnings, w.earlierWarnings...)
+			c.mu.Unlock()
+		}
 		if isLast {
 			c.takeFailures(func(f failure) bool { return f.owner != nil }) // a test that has passed leaves its outage
 		}

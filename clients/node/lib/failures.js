@@ -1,6 +1,7 @@
 // Undoes the pauses, isolations, expired certificates, outages and stopped nodes that a test has caused.
 "use strict";
 
+const { post } = require("./control-port.js");
 const { warn } = require("./warnings.js");
 const { toJson } = require("./wire.js");
 
@@ -21,6 +22,7 @@ const { toJson } = require("./wire.js");
 
 /** Matches the control of a rule that may cause a failure. */
 const FAILING_CONTROL = /\b(pause|isolate|rotate_certificates)\b/;
+const START_S = 120;
 const RECOVERIES = ["recover", "reset", "restore"];
 /** These also end a node's process, and with it a pause or an isolation. */
 const ENDS_OF_HOLDS = [...RECOVERIES, "outage", "kill", "stop", "restart", "relocate"];
@@ -41,7 +43,7 @@ function effectOf({ name, args }) {
     case "stop":
       return { undo: ofNode("start"), endedBy: ["end_outage", "start", "restart"], outlastsPassedTest: true };
     case "outage":
-      return { undo: { name: "end_outage", args: {} }, endedBy: ["end_outage", "reset", "restore"], outlastsPassedTest: true };
+      return { undo: { name: "end_outage", args: {} }, endedBy: ["end_outage", "reset", "restore"], text: "the outage", outlastsPassedTest: true };
     case "rotate_certificates":
       if (String(args.expired) !== "true") return undefined;
       return { undo: { name, args: {} }, endedBy: [...RECOVERIES, name], text: "the expired certificate" };
@@ -77,6 +79,18 @@ class Failures {
       const isOfNode = name === "node" && String(undo.args.id) === String(args.id);
       return own === cluster && endedBy.includes(isOfNode ? String(args.do) : name);
     });
+  }
+
+  /**
+   * Forgets the failures of a cluster that has stopped. If it is only detached, a test that fails still ends its outage.
+   * @param {Controls & { controlUrl: string }} cluster
+   * @param {boolean} isAttached
+   */
+  stopped(cluster, isAttached) {
+    const left = this.take((failure) => failure.cluster === cluster).filter((failure) => isAttached && failure.test);
+    /** @type {Controls} */
+    const detached = { control: (name, args) => post(cluster.controlUrl, name, { ...args, timeout: START_S }) };
+    this.#failures.push(...left.map((failure) => ({ ...failure, cluster: detached })));
   }
 
   /** @param {Test} test */

@@ -2,7 +2,7 @@
 // @ts-nocheck: this file is older than the type check.
 "use strict";
 
-const { warn } = require("./warnings.js");
+const { failExit, warn } = require("./warnings.js");
 
 /** Marks the options of a report that klamm itself asks for, because the test does not see the hits in it. */
 const IS_INTERNAL = Symbol.for("klamm.isInternal");
@@ -15,7 +15,7 @@ class RuleChecks {
   /** `isByName` says that the rule comes from `control`. */
   add(rule) {
     this.#rules.push(rule);
-    if (!this.#warnsAtExit) process.once("exit", () => this.warnOfUnchecked());
+    if (!this.#warnsAtExit) for (const listener of [() => this.warnOfUnchecked(), failExit]) process.once("exit", listener);
     this.#warnsAtExit = true;
   }
 

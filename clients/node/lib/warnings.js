@@ -16,26 +16,24 @@ function warn(text) {
   const store = storeOf();
   store.texts.add(text);
   // Without a runner's integration, no test's end takes the warning.
-  if (!store.watchesExit) process.once("exit", () => failExit(store));
+  if (!store.watchesExit) process.once("exit", failExit);
   store.watchesExit = true;
 }
 
-function failExit({ texts }) {
-  if (texts.size === 0) return;
-  print(failureText(texts));
-  process.exitCode ||= 1;
+/** Makes an exiting process fail for the warnings that nothing has taken. */
+function failExit() {
+  for (const text of takeWarnings()) {
+    print(text);
+    process.exitCode ||= 1;
+  }
 }
 
 /** Returns the failure that the warnings since the last call cause, as a list with at most one text. */
 function takeWarnings() {
   const { texts } = storeOf();
-  const failures = texts.size > 0 ? [failureText(texts)] : [];
+  const failures = texts.size > 0 ? [["klamm has warned, and warnings are set to fail tests:", ...texts].join("\n")] : [];
   texts.clear();
   return failures;
-}
-
-function failureText(texts) {
-  return ["klamm has warned, and warnings are set to fail tests:", ...texts].join("\n");
 }
 
 /** Reads the option, and throws if its value is invalid. */
@@ -66,4 +64,4 @@ function warnAndThrow(error) {
   throw error;
 }
 
-module.exports = { failsOnWarnings, print, shareWarnings, takeWarnings, warn, warnAndThrow };
+module.exports = { failExit, failsOnWarnings, print, shareWarnings, takeWarnings, warn, warnAndThrow };

@@ -50,13 +50,10 @@ class Watcher {
     const passed = tests.filter((test) => test.outcome() === "passed" && test.failures.length === 0);
     for (const test of tests) if (!passed.includes(test)) await this.#addReport(test, cluster, supervisor);
     const failures = await this.rules.close(cluster);
-    const failed = tests.filter((test) => test.outcome() === "failed");
-    // Only an attached cluster has tests after this one.
-    const endsOutage = (failure) => isAttached && failed.includes(failure.test);
-    await this.failures.undo((failure) => failure.cluster === cluster && (!failure.outlastsPassedTest || endsOutage(failure)));
-    this.failures.take((failure) => failure.cluster === cluster);
+    await this.failures.undo((failure) => failure.cluster === cluster && !failure.outlastsPassedTest);
+    this.failures.stopped(cluster, isAttached);
     failures.push(...(await supervisor.close()));
-    await this.absence.end(cluster, failures.length === 0 && failed.length === 0);
+    await this.absence.end(cluster, failures.length === 0 && !tests.some((test) => test.outcome() === "failed"));
     if (!this.isInTest) failures.push(...takeWarnings());
     // Only a later hook can still fail a test that has passed, so a timeout of 0 gives it the cheap report.
     for (const test of passed) await this.#addReport(test, cluster, supervisor, failures.length > 0 ? undefined : 0);
@@ -110,7 +107,7 @@ class Watcher {
     const hasPassed = () => outcome === "passed" && test.failures.length === 0;
     const isOwnOutage = (failure) => failure.test === test && failure.outlastsPassedTest && !hasPassed();
     const endWarnings = async () => {
-      const warnings = takeWarnings();
+      const warnings = outcome === "skipped" ? [] : takeWarnings(); // a skipped test leaves them, like a crash
       if (hasPassed()) test.failures.push(...warnings);
       await addReports();
       await this.failures.undo(isOwnOutage);

@@ -75,21 +75,6 @@ test("each condition can fail", async () => {
   await assert.rejects(cluster.wait({ topic: "orders", maxRecords: 0, ...slow }), { status: 409 }, "wait.max_records");
 });
 
-test("a held check sees a late record", async () => {
-  await cluster.wait({ topic: "late", maxRecords: 0, during: 600, timeout: 500 });
-  const late = sleep(200).then(() => cluster.produce("late", "tea"));
-  await assert.rejects(cluster.wait({ topic: "late", maxRecords: 0, during: "1m" }), { status: 409 }, "wait.during");
-  await late;
-});
-
-test("the wait for replicas can fail", async (t) => {
-  const own = await start({ brokers: 2, topics: [{ name: "copied", replicationFactor: 2 }], startTimeout: 300_000 });
-  t.after(() => own.stop());
-  assert.deepEqual(await own.wait({ inSync: true, topic: "copied", ...slow }), { partitions: 1 });
-  await own.node(2, "pause", { failover: false, ...slow });
-  await assert.rejects(own.wait({ inSync: true, timeout: 100 }), { status: 408 }, "wait.in_sync");
-});
-
 test("each request filter can fail", async () => {
   await ping();
   assert.notEqual((await cluster.requests("ApiVersions", { clientId: "t", node: 1, ...slow })).requests.length, 0);

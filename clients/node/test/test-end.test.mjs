@@ -65,6 +65,15 @@ test("only a test that has passed leaves its outage, even if it is a subtest", a
   await watcherOf().end(parent, "passed");
 });
 
+test("a failed test ends the outage of a cluster that it has detached", async () => {
+  const running = watcherOf().begin(() => undefined);
+  const attached = await attach(cluster.controlUrl);
+  await attached.outage(slow);
+  await attached.stop();
+  await watcherOf().end(running, "failed");
+  await assert.rejects(cluster.endOutage(), { status: 409 });
+});
+
 test("a subtest's reset warns if it ends its parent's pause", async (t) => {
   const parent = watcherOf().begin(() => undefined, "parent");
   await cluster.node(1, "pause", { failover: false });

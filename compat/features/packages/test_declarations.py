@@ -3,6 +3,7 @@
 import re
 from collections import defaultdict
 from inspect import signature
+from pathlib import Path
 from typing import get_args
 
 import pytest
@@ -100,14 +101,14 @@ def test_controls(language, read):
 
 
 @pytest.mark.parametrize(
-    "path", ["jvm/core/src/test/java/dev/klamm/ChecksTest.java", "node/test/checks.test.mjs", "go/checks_test.go"]
+    "files", ["jvm/core/src/test/java/dev/klamm/*ChecksTest.java", "node/test/*checks.test.mjs", "go/*checks_test.go"]
 )
-def test_every_check_has_a_case_in_which_it_fails(path):
+def test_every_check_has_a_case_in_which_it_fails(files):
     """The cases in those files are named after what they cover, such as "wait.group wait.members" or "fault.hold"."""
     assert CONTROLS.keys() == CHECKS | OTHER_CONTROLS | {"fault"}, "add the new control to CHECKS or OTHER_CONTROLS"
     declared = {f"{name}.{each.name}" for name in CHECKS for each in CONTROLS[name].parameters}
     declared |= {f"fault.{action}" for action in get_args(FaultAction)}
-    names = re.findall(r'"((?:\w+\.\w+ ?)+)"', (ROOT / "clients" / path).read_text())
+    names = re.findall(r'"((?:\w+\.\w+ ?)+)"', "".join(map(Path.read_text, (ROOT / "clients").glob(files))))
     assert declared - {each for name in names for each in name.split()} == set()
 
 

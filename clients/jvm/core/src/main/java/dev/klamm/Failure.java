@@ -25,9 +25,10 @@ public final class Failure {
     private final AtomicBoolean hasEnded = new AtomicBoolean();
 
     private Failure(Controls controls, Kind kind, Object nodeId) {
-        this.controls = controls;
         this.kind = kind;
         this.nodeId = nodeId;
+        // A test may close an attached cluster before it is known to have failed.
+        this.controls = outlastsPassedTest() ? Controls.at(controls.controlUrl()) : controls;
     }
 
     /** Returns the failure that a control causes, if it causes one. */
@@ -71,6 +72,11 @@ public final class Failure {
         return hasEnded.get();
     }
 
+    /** Notes that the failure has ended with its cluster. */
+    void forget() {
+        hasEnded.set(true);
+    }
+
     /** Returns whether a test that has passed leaves this failure to later tests, as it does an outage. */
     public boolean outlastsPassedTest() {
         return kind == Kind.OUTAGE || kind == Kind.STOPPED_NODE;
@@ -82,6 +88,7 @@ public final class Failure {
             case PAUSE -> "the pause of node " + nodeId;
             case ISOLATION -> "the isolation of node " + nodeId;
             case EXPIRED_CERTIFICATE -> "the expired certificate";
+            case OUTAGE -> "the outage";
             default -> null;
         };
         if (what != null && !hasEnded.get()) {

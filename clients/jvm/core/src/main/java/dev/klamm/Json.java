@@ -126,7 +126,7 @@ final class Json {
                 times.addAll(typed.times);
                 bytes.addAll(typed.bytes);
             } else if (part instanceof Map<?, ?> fields) {
-                isConverted |= fields.keySet().stream().anyMatch(name -> ("" + name).matches("(key|value)_schema"));
+                isConverted |= fields.containsKey("key_schema") || fields.containsKey("value_schema");
             }
         }
         return !isConverted || times.isEmpty() && bytes.isEmpty() ? arguments

@@ -361,6 +361,8 @@ public class Klamm extends Controls implements AutoCloseable {
             for (Failure failure; (failure = causedFailures.poll()) != null;) {
                 if (!failure.outlastsPassedTest()) {
                     failure.undo();
+                } else if (!(host instanceof Attachment)) {
+                    failure.forget();
                 }
             }
             for (Application application : supervisor.close()) {

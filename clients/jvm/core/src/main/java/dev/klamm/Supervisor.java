@@ -126,8 +126,12 @@ final class Supervisor {
         try {
             return interruptibly(wait, outcome);
         } catch (ControlException error) {
-            throw error.status() == 408 ? new ControlException(error.getMessage() + lastOutputs(), 408, error.saw())
-                    : error;
+            if (error.status() != 408) {
+                throw error;
+            }
+            var explained = new ControlException(error.getMessage() + lastOutputs(), 408, error.saw());
+            List.of(error.getSuppressed()).forEach(explained::addSuppressed);
+            throw explained;
         } finally {
             synchronized (this) {
                 waits.remove(outcome);

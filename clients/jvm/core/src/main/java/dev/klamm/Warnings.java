@@ -44,6 +44,13 @@ public final class Warnings {
         }
     }
 
+    /** Stops collecting for a test that cannot fail any more. The warnings from outside tests stay for the next one. */
+    public void discard() {
+        synchronized (Warnings.class) {
+            hasEnded = true;
+        }
+    }
+
     /** Prints a warning about a test, which may fail that test. */
     public static void warn(String text) {
         print(text);

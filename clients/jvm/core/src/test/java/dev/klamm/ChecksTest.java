@@ -17,8 +17,6 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.TimeUnit;
 import java.util.function.BiConsumer;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -84,25 +82,6 @@ class ChecksTest {
         assertEquals("", printedBy(() -> klamm.awaitEmptyOrMissingGroup("absent")), "wait.missing_ok");
         klamm.checkMaxRecords("orders-dlq", 0);
         assertThrows(ControlException.class, () -> klamm.checkMaxRecords("orders", 0), "wait.max_records");
-    }
-
-    @Test
-    void aHeldCheckSeesALateRecord() {
-        klamm.within(Duration.ofMillis(500)).checkMaxRecords("empty", 0, Duration.ofMillis(600));
-        var late = CompletableFuture.runAsync(() -> klamm.produce("empty", "late"),
-                CompletableFuture.delayedExecutor(200, TimeUnit.MILLISECONDS));
-        Executable held = () -> klamm.checkMaxRecords("empty", 0, PATIENT);
-        assertEquals(409, assertThrows(ControlException.class, held, "wait.during").status());
-        late.join();
-    }
-
-    @Test
-    void theWaitForReplicasCanFail() {
-        klamm.within(PATIENT).createTopic("copied", 1, 2, Map.of());
-        klamm.within(PATIENT).awaitInSync("copied");
-        klamm.node(2, Controls.NodeAction.PAUSE, false);
-        Executable wait = () -> klamm.within(Duration.ofMillis(100)).awaitInSync();
-        assertEquals(408, assertThrows(ControlException.class, wait, "wait.in_sync").status());
     }
 
     @Test

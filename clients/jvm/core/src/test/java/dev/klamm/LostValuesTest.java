@@ -83,8 +83,8 @@ class LostValuesTest {
     }
 
     private static String timeout() {
-        return assertThrows(ControlException.class, () -> klamm.within(Duration.ofMillis(50))
-                .records(RecordQuery.of("absent"), record -> true)).getMessage();
+        return List.of(assertThrows(ControlException.class, () -> klamm.within(Duration.ofMillis(50))
+                .records(RecordQuery.of("absent"), record -> true)).getSuppressed()).toString();
     }
 
     @Test

@@ -52,8 +52,10 @@ class Scope {
 
     /** Fails a test that has passed so far, if it has warnings that must fail it. */
     void endWarnings() {
-        if (warnings != null) {
-            warnings.end().filter(warned -> hasPassed()).ifPresent(this::failed);
+        if (warnings != null && hasPassed()) {
+            warnings.end().ifPresent(this::failed);
+        } else if (warnings != null) {
+            warnings.discard();
         }
     }
 

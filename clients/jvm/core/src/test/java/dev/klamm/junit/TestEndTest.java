@@ -91,6 +91,15 @@ class TestEndTest {
         }
 
         @Test
+        void fFailsDuringAnOutageWhileAttached() {
+            try (Klamm attached = Klamm.attach(klamm.controlUrl())) {
+                attached.produce("orders", "tea");
+                attached.outage();
+                fail("on purpose");
+            }
+        }
+
+        @Test
         void gFailsWithAKilledNode() {
             klamm.produce("orders", "tea");
             klamm.node(1, NodeAction.KILL);
@@ -208,6 +217,7 @@ class TestEndTest {
     void exactlyTheTestsWithAWarningOrAnErrorFail() {
         var expected = Map.of("aResetEndsThePause()", "ends the pause of node 1", "cCheckIsTooEarly()", "dead",
                 "dFailsAfterAnEarlyCheck()", "on purpose", "fFailsDuringAnOutage()", "on purpose",
+                "fFailsDuringAnOutageWhileAttached()", "on purpose",
                 "gFailsWithAKilledNode()", "on purpose", "hHidesAFailedCheck()", "never applied",
                 "iHasAControlsWarning()", "where is empty");
         for (Class<?> tests : List.of(WithExtension.class, WithoutExtension.class)) {
