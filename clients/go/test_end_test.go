@@ -134,7 +134,7 @@ func TestATimeoutNamesAnApplicationThatHasEnded(t *testing.T) {
 func TestOutputThatWasCutSaysSo(t *testing.T) {
 	c, ctx := klamm.Start(t), within(t, 5*time.Minute)
 	for size, isCut := range map[string]bool{"5000000": true, "1": false} {
-		application := must(c.RunCommand(shell("head -c " + size + ` /dev/zero | tr '\0' ' '`)))
+		application := must(c.RunCommand(shell("head -c " + size + ` /dev/zero | tr '\0' ' '; echo`)))
 		ok(application.Wait(ctx))
 		equal(t, strings.Contains(standardError(t, func() { application.Output() }), "lacks its beginning"), isCut)
 	}

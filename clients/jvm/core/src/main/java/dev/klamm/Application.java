@@ -217,6 +217,9 @@ public final class Application implements AutoCloseable {
         if (launch != null && !launch.isStopping && launch.needsStop()) {
             launch.isStopping = true;
             launch.watched.join(); // the stop could change the state that shows a crash
+            if (!launch.isEnding && launch instanceof TaskLaunch task) { // it may block while Streams has crashed
+                task.streams().ifPresent(streams -> followStreams(task, streams));
+            }
             supervisor.note("the test stops " + name);
             launch.interrupt(thread);
         }
@@ -265,7 +268,7 @@ public final class Application implements AutoCloseable {
         followed.endedName = name;
     }
 
-    /** Only warns of a crash, because a test may expect it. */
+    /** Reads the state until the stop, and once after it has begun. It only warns, as a test may expect a crash. */
     private void followStreams(Launch followed, StreamsState streams) {
         for (boolean isLast = false; !isLast; LockSupport.parkNanos(isLast ? 0 : STREAMS_POLL.toNanos())) {
             isLast = followed.isStopping;

@@ -122,5 +122,9 @@ class LostValuesTest {
             application.stop();
         });
         assertFalse(timeout().contains("has ended"));
+
+        var stopped = new CompletableFuture<>();
+        Application blocking = klamm.run(stopped::join, () -> stopped.complete(streams.close(Duration.ZERO)));
+        assertWarns("Kafka Streams has shut down in the state ERROR", blocking::stop);
     }
 }
