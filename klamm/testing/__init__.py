@@ -19,6 +19,7 @@ test does not make them fence each other.
 
 from __future__ import annotations
 
+import os
 import sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
@@ -57,8 +58,14 @@ class Hook:
         """The defaults for `Cluster`'s arguments `engine`, `provider` and `kafka_home`."""
         self.reset_keeps = reset_keeps
         """The default for `reset`'s argument `keep`."""
-        self.fails_on_warnings = fails_on_warnings
-        """Whether every `KlammWarning` is an error, even without `KLAMM_FAIL_ON_WARNINGS`."""
+        self._fails_on_warnings = fails_on_warnings
+
+    def fails_on_warnings(self) -> bool:
+        """Return whether every warning fails its test. Raises ValueError if the variable is not a boolean."""
+        value = os.environ.get("KLAMM_FAIL_ON_WARNINGS", "").strip().lower()
+        if value not in ("", "0", "false", "1", "true"):
+            raise ValueError(f"KLAMM_FAIL_ON_WARNINGS must be 1, true, 0 or false, not {value!r}")
+        return self._fails_on_warnings or value in ("1", "true")
 
 
 class Watcher:

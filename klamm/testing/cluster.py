@@ -29,7 +29,6 @@ from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.testing import fake_files
 from klamm.testing.cluster_thread import ClusterThread, NodeStatus
-from klamm.testing.doubts import fails_on_warnings, show, warn
 from klamm.testing.imports import when_imported
 from klamm.testing.logs import THREAD_NAME
 from klamm.testing.threads import in_background, is_in_event_loop, on_cancel, patched_by_greenlets
@@ -309,7 +308,7 @@ class Cluster(Controls["testing.Fault"]):
             self._kafka = kafka_of(engine, provider, kafka_home)
             self._spec.check_as_arguments()
             _check_inline_seed(self._spec)
-            fails_on_warnings()  # refuse an invalid value now, and not with the first warning
+            testing.hook.fails_on_warnings()  # refuse an invalid value now, and not with the first warning
             self._earlier, self._start_timeout_s = earlier_behaviours(), _start_timeout_s(start_timeout)
         except (ValueError, OSError, ControlError) as error:
             raise InvalidArgumentError(str(error)) from None
@@ -518,9 +517,14 @@ class Cluster(Controls["testing.Fault"]):
         if not self._may_have_checks or self._host is None or os.getpid() != self._owner:
             return
         self._may_have_checks = False
-        with contextlib.suppress(ClusterError):  # the cluster's process has exited
+        try:
             result = self._host.control("recheck", {}, None)
-            for text in result.hints if isinstance(result, Warned) else ():
+        except ClusterError:  # the cluster's process has exited
+            return
+        if isinstance(result, Warned):
+            from klamm.testing.doubts import show, warn
+
+            for text in result.hints:
                 if has_failed:
                     show(text)
                 else:
@@ -865,6 +869,8 @@ class Cluster(Controls["testing.Fault"]):
                 raise
         if not isinstance(result, Warned):
             return result
+        from klamm.testing.doubts import warn
+
         for text in result.warnings:
             warn(text)
         for text in result.hints:

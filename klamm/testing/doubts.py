@@ -2,35 +2,23 @@
 
 from __future__ import annotations
 
-import os
 import sys
 import warnings
 from types import FrameType
-from typing import Final
 
 from klamm import testing
 from klamm.control.errors import KlammWarning
-
-VARIABLE: Final = "KLAMM_FAIL_ON_WARNINGS"
-
-
-def fails_on_warnings() -> bool:
-    """Return whether every warning fails its test. Raises ValueError if the variable is not a boolean."""
-    value = os.environ.get(VARIABLE, "").strip().lower()
-    if value not in ("", "0", "false", "1", "true"):
-        raise ValueError(f"{VARIABLE} must be 1, true, 0 or false, not {value!r}")
-    return testing.hook.fails_on_warnings or value in ("1", "true")
 
 
 def warn(text: str, *, may_raise: bool = True) -> None:
     """Issue a `KlammWarning` for the line of the test that has called klamm.
 
     A general filter such as `-W error` only shows it, because the test may be correct, and must then keep passing.
-    If `may_raise` is false, it is a hint: even a filter for `KlammWarning` only shows it. With `fails_on_warnings`,
-    both kinds are raised.
+    If `may_raise` is false, it is a hint: even a filter for `KlammWarning` only shows it. With
+    `KLAMM_FAIL_ON_WARNINGS`, both kinds are raised.
     """
     __tracebackhide__ = True
-    if fails_on_warnings() and not _is_expected(text):
+    if testing.hook.fails_on_warnings() and not _is_expected(text):
         raise KlammWarning(text)
     _issue(text, may_raise=may_raise)
 

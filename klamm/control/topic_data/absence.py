@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Final
 from klamm.control.catching_up import scopes
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import ControlError, NotYet
-from klamm.control.requests.deliveries import FETCHES, deliveries_of, logged
 from klamm.control.topic_data.records import records_after
 from klamm.control.tracking.ledger import Ledger
 from klamm.control.waiting.partitions import partitions_anywhere
@@ -62,6 +61,8 @@ async def _repeat(call: ControlCall, check: AbsenceCheck) -> None:
     arrived = await call.run_on_any_broker(records_after, check)
     read_to = call.cluster.singleton(Ledger).read_to
     if missed_records(check, arrived, read_to, []):  # only then is the request log worth decoding
+        from klamm.control.requests.deliveries import FETCHES, deliveries_of, logged
+
         deliveries = deliveries_of(await logged(call, FETCHES, check.time_ms - _LONG_POLL_MAX_MS))
         if missed := missed_records(check, arrived, read_to, deliveries):
             call.hints.append(_explanation(check, missed))
