@@ -135,6 +135,7 @@ def _post(url: str, settings: Mapping[str, str], name: str, arguments: Mapping[s
     )
     authorization = kafka_authorization(settings)
     timeout_s = duration_ms("timeout", arguments.get("timeout", default_timeout_s(name))) / 1000 + _RESPONSE_S
+    timeout_s += duration_ms("during", arguments.get("during") or 0) / 1000
     target, request = f"/control/{quote(name)}", json_bytes(write_exact(arguments))
     try:
         status, body, headers = send(address, tls, timeout_s, "POST", target, request, authorization)

@@ -106,7 +106,9 @@ async def _run(call: ControlCall, name: str, function: Callable[[ControlCall], A
         async with asyncio.timeout(timeout_s + _LAST_STEP_S) as call.hard_limit:
             async with cluster.exclusive if CONTROLS[name].is_exclusive else contextlib.nullcontext():
                 if name in ("reset", "restore") and cluster.singleton(Ledger).has_checks:
-                    await function_of("recheck")(call, topic=None)
+                    from klamm.control.topic_data.absence import recheck_before_reset
+
+                    await recheck_before_reset(call)
                 return await function(call)
     except TimeoutError:
         missing = call.missing

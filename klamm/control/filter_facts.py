@@ -61,6 +61,8 @@ class Term:
         self.path, self.wanted = path, wanted
         self.matches = 0
         """The number of records that have the wanted value."""
+        self.present = 0
+        """The number of records that have a value other than null."""
         self.comparable = 0
         """The number of records that have a value of the same JSON type."""
         self.depth = 0
@@ -72,10 +74,13 @@ class Term:
         """Whether the record of `other_form` differs from the whole filter only in forms."""
 
     @property
-    def is_settled(self) -> bool:
-        """Whether the records spell the field and its values as the filter does, so more of them would tell nothing."""
+    def is_doubtful(self) -> bool:
+        """Whether the records so far spell the field or its values otherwise than the filter may, so that all count."""
+        if self.depth in self.near_names:  # a later record may have the filter's own name
+            return True
         text = self.wanted if isinstance(self.wanted, str) else ""
-        return bool(self.comparable) and not (_TIME.fullmatch(text) or _UUID.fullmatch(text) or container_in(text))
+        has_spellings = bool(_TIME.fullmatch(text) or _UUID.fullmatch(text) or container_in(text))
+        return self.present > (0 if has_spellings else self.comparable)
 
     def look_up(self, parts: Mapping[str, Any]) -> Sighting:
         """Follow the path in a record's decoded key, value and headers."""
@@ -91,6 +96,7 @@ class Term:
     def count(self, sighting: Sighting, *, is_match: bool) -> None:
         self.matches += is_match
         self.depth = len(self.path) if is_match else max(self.depth, sighting.depth)
+        self.present += sighting.depth == len(self.path) and sighting.content is not None
         is_present = sighting.depth == len(self.path) and not sighting.is_in_text
         self.comparable += is_match or (is_present and _json_type(sighting.content) is _json_type(self.wanted))
 

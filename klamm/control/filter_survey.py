@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from klamm.schemas.values import Codec
 
 _TERMS_MAX: Final = 100
-_RECORDS_MIN: Final = 1000
-"""The number of records that the survey always decodes. It then decodes only those that mention a missing field."""
+_SAMPLE: Final = 200
+"""The number of records after which the survey ends, unless they give a reason for doubt."""
 _STEP_TERMS: Final = 200
 _SCHEMAS_MAX: Final = 200
 
@@ -50,24 +50,16 @@ class Survey:
     @property
     def needs_more(self) -> bool:
         """Whether more records could change the verdict."""
-        return bool(self._terms) and (self._count < _RECORDS_MIN or not all(term.is_settled for term in self._terms))
+        return bool(self._terms) and (self._count < _SAMPLE or any(term.is_doubtful for term in self._terms))
 
     def add(self, records: Iterable[Record]) -> Work[None]:
         for record in records:
             if not self.needs_more:
                 return
-            if self._count >= _RECORDS_MIN and not self._mentions_open_term(record):
-                continue
             self._count += 1
             if self._schemas is not None or self._count * len(self._terms) % _STEP_TERMS < len(self._terms):
                 yield
             yield from self._add(record)
-
-    def _mentions_open_term(self, record: Record) -> bool:
-        """Return whether a record's bytes may have a name that the survey still looks for. This saves decoding it."""
-        data = b" ".join([record.key or b"", record.value or b"", *(name.encode() for name, _ in record.headers)])
-        names = (step for term in self._terms if not term.is_settled for step in term.path[1:] if isinstance(step, str))
-        return any(not name.isascii() or name.encode() in data for name in names)  # JSON can escape other characters
 
     def _add(self, record: Record) -> Work[None]:
         parts: dict[str, Any] = {"headers": {name: _text(data) for name, data in record.headers}}

@@ -6,13 +6,13 @@ import re
 from collections.abc import Collection, Iterable
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
+from operator import ne
 from typing import Final
 
 from klamm.kproto.request import TopicPartition
 
 _SIMILARITY: Final = 0.8
 _DEAD_LETTERS: Final = "dlq"
-_LABEL_MAX: Final = 3
 _COMPARED_MAX: Final = 1000
 """The number of names to compare. Comparing more would block the event loop."""
 
@@ -38,41 +38,35 @@ def are_siblings(one: str, other: str) -> bool:
 
 
 def misspelling_of(name: str, known: Collection[str]) -> str | None:
-    """Return the known name that is nearly identical to `name`, or None if `name` is known. It can be a pattern."""
+    """Return the known name of which `name` is probably a misspelling, or None. `name` can be a pattern."""
     if name in known or any(fnmatchcase(each, name) for each in known):
         return None
-    return next((each for each in sorted(known)[:_COMPARED_MAX] if are_nearly_identical(name, each)), None)
+    similar = similar_name(name, known)
+    if similar is None or are_siblings(name, similar):
+        return None
+    # Two different words, as in "stock-reserved" and "stock-released", are two things, however similar they look.
+    if not is_clear_typo(name, similar) and not _differ_in_one_letter(name, similar):
+        return None
+    # Names can differ in a short label on purpose: "groupA" and "groupB", or "eu.shop" and "us.shop".
+    label = r"(?<![^-_.])[^-_.]{1,3}(?![^-_.])|(?<=[a-z])[A-Z]$"
+    return None if re.sub(label, "?", name) == re.sub(label, "?", similar) else similar
 
 
-def are_nearly_identical(name: str, other: str) -> bool:
-    """Return whether two different names probably mean the same thing.
+def _differ_in_one_letter(name: str, other: str) -> bool:
+    letters, other_letters = _letters(name), _letters(other)
+    return len(letters) == len(other_letters) and sum(map(ne, letters, other_letters)) == 1
 
-    They do if one is a clear typo of the other, if one letter of a longer word differs, or if they only name their dead
-    letters differently, as "orders-dlq" and "orders.DLT". Two different words, as in "stock-reserved" and
-    "stock-released", are two things.
-    """
-    if name == other or are_siblings(name, other):
-        return False
+
+def are_same_dead_letters(name: str, other: str) -> bool:
+    """Return whether two names mean the dead letters of the same topic, as "orders-dlq" and "orders.DLT" do."""
     words, other_words = _words(name), _words(other)
-    if is_clear_typo(name, other) or (_DEAD_LETTERS in words and sorted(words) == sorted(other_words)):
-        return True
-    if len(words) != len(other_words):
-        return False
-    differing = [(one, two) for one, two in zip(words, other_words, strict=True) if one != two]
-    return len(differing) == 1 and _differ_in_one_letter(*differing[0])
+    return _DEAD_LETTERS in words and sorted(words) == sorted(other_words)
 
 
 def _words(name: str) -> list[str]:
     """Split a name at its separators and capitals. All terms for dead letters become one word."""
     spaced = re.sub(r"[-_. ]+|(?<=[a-z])(?=[A-Z])", " ", name).lower()
     return re.sub(r"\b(dlq|dlt|dead ?letters?( queue| topic)?|dead)\b", _DEAD_LETTERS, spaced).split()
-
-
-def _differ_in_one_letter(word: str, other: str) -> bool:
-    # A short word is a label that differs on purpose, as in "group-a" and "group-b", or "shop.uk" and "shop.us".
-    if len(word) != len(other) or len(word) <= _LABEL_MAX:
-        return False
-    return sum(one != two for one, two in zip(word, other, strict=True)) == 1
 
 
 def is_clear_typo(name: str, meant: str) -> bool:

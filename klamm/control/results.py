@@ -179,7 +179,7 @@ class InSync(TypedDict):
 
 
 class Rechecked(TypedDict):
-    """The number of checks for absence that were repeated, and how many of them had returned too early."""
+    """The number of checks for absence that were repeated for the first time, and of those that were too early."""
 
     checks: int
     too_early: int

@@ -24,7 +24,7 @@ def doubt_about_seconds(name: str, value: object) -> str:
     if not number or number % 1000:
         return ""
     # 36000 is 10 hours, and 432000 is 5 days. But 900000 is 15 minutes as milliseconds, and 86400000 is one day.
-    is_hours = number % _HOUR_S == 0 and number < 2 * _DAY_S
+    is_hours = number % _HOUR_S == 0 and number < 100 * _HOUR_S
     is_days = number % _DAY_S == 0 and number < 1000 * _DAY_S
     return "" if is_hours or is_days else _in_seconds(name, number)
 

@@ -247,7 +247,8 @@ class Cluster(Controls["testing.Fault"]):
     _rule_checks: RuleChecks | None = None
     """The fault rules to check when the cluster stops, if there is no pytest plugin to do so."""
     _may_have_checks = False
-    """Whether this process may have made a check for absence that has not been repeated."""
+    """Whether this process may have made a check for absence."""
+    _has_block_failed = False
 
     def __init__(
         self,
@@ -501,22 +502,21 @@ class Cluster(Controls["testing.Fault"]):
             if supervisor is not None and os.getpid() == self._owner:
                 self._end_failures()  # an application that flushes its producer would wait for a paused broker
                 supervisor.close()
-            self._recheck(has_failed=sys.exception() is not None)
+            self._recheck(has_failed=self._has_block_failed)
         finally:
             self._stop_nodes()
 
     def _end_failures(self) -> None:
-        from klamm.control.disruptions.recovery import end_all_failures
+        from klamm.control.disruptions.recovery import release_all
 
         with contextlib.suppress(ClusterError):  # the applications must be stopped anyway
-            self._control("report", end_all_failures)  # `report` stays out of the timeline
+            self._running().control("report", {}, release_all)  # `report` stays out of the timeline
 
     def _recheck(self, *, has_failed: bool) -> None:
         """Repeat the test's checks for absence. A warning must not hide the error of a test that `has_failed`."""
         __tracebackhide__ = True
         if not self._may_have_checks or self._host is None or os.getpid() != self._owner:
             return
-        self._may_have_checks = False
         try:
             result = self._host.control("recheck", {}, None)
         except ClusterError:  # the cluster's process has exited
@@ -553,6 +553,7 @@ class Cluster(Controls["testing.Fault"]):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         __tracebackhide__ = True
+        self._has_block_failed = error is not None
         try:
             self.stop()
         except Exception as crash:
@@ -573,6 +574,7 @@ class Cluster(Controls["testing.Fault"]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        self._has_block_failed = error is not None
         await in_background(self.stop, is_cleanup=True)
 
     def create_topic(  # type: ignore[override]  # it has a released signature, result and exception of its own

@@ -12,7 +12,8 @@ from urllib.request import urlopen
 import pytest
 
 from compat.harness.waiting import wait_until
-from klamm.control.names import are_nearly_identical
+from klamm.cli.main import main
+from klamm.control.names import are_same_dead_letters, misspelling_of
 from klamm.testing import Cluster, ControlError, KlammWarning
 from tests.control.members import member, produce, producer_of
 
@@ -43,7 +44,7 @@ def shown():
     texts += [str(each.message) for each in caught]
 
 
-def deliver(cluster, topic="orders-dlq", value="tea", age_ms=1000, partition=0):
+def deliver(cluster, topic="orders-dlq", value="tea", age_ms=60_000, partition=0):
     """Write a record that an application has made some time ago."""
     with producer_of(cluster) as producer:
         producer.produce(topic, value, partition=partition, timestamp=time.time_ns() // 10**6 - age_ms)
@@ -87,7 +88,7 @@ def test_a_record_from_before_the_check_gets_a_hint(ending):
     [
         ({"max_records": 2}, [{}], 0),
         ({"max_records": 2}, [{}, {"partition": 1}], 1),
-        ({"max_records": 1}, [{"age_ms": -1}], 0),
+        ({"max_records": 1}, [{"age_ms": -1000}], 0),
         ({"max_records": 1, "partition": 0}, [{"partition": 1}], 0),
         ({"max_records": 0, "partition": 1}, [{"partition": 1}], 1),
         ({"where": {"value": "milk"}, "count": 0}, [{}], 0),
@@ -148,6 +149,47 @@ def test_a_topic_that_is_created_after_the_check(cluster, written, text):
         cluster.recheck()
 
 
+def test_a_record_that_arrives_after_the_end_of_the_test(cluster):
+    """An application that tests share is not stopped, and so delivers its queue later."""
+    cluster.wait(topic="orders-dlq", max_records=0)
+    assert cluster.recheck() == {"checks": 1, "too_early": 0}
+    deliver(cluster)
+    with pytest.warns(KlammWarning, match="an earlier test's check that topic orders-dlq has no record"):
+        cluster.reset()
+
+
+def test_a_lookup_of_another_record_hides_nothing(cluster):
+    assert cluster.records("orders", where={"value": "refund"}, count=0) == []
+    deliver(cluster, "orders", "refund")
+    deliver(cluster, "orders", "invoice")
+    cluster.records("orders", where={"value": "invoice"})
+    with pytest.warns(KlammWarning, match="has no matching record"):
+        cluster.recheck()
+
+
+def test_a_record_that_the_test_has_held_back_gets_no_hint(cluster):
+    with producer_of(cluster) as producer, cluster.fault("hold", api="Produce", side="request") as held:
+        producer.produce("orders", "tea", timestamp=time.time_ns() // 10**6 - 60_000)
+        cluster.wait(fault=held)
+        assert cluster.records("orders") == []
+    assert cluster.recheck()["too_early"] == 0
+
+
+def test_the_command_waits_for_as_long_as_the_check_is_held(cluster, monkeypatch):
+    monkeypatch.setattr("klamm.cli.control._RESPONSE_S", 0)
+    words = [
+        "control",
+        "--url",
+        cluster.control_url,
+        "wait",
+        "topic=orders",
+        "max_records=0",
+        "during=2.5s",
+        "timeout=2",
+    ]
+    assert main(words) == 0
+
+
 def test_a_hint_reaches_other_languages(cluster):
     urlopen(f"{cluster.control_url}/control/wait", b'{"topic": "orders-dlq", "max_records": 0}').close()
     deliver(cluster)
@@ -175,11 +217,12 @@ def test_a_check_that_cannot_be_repeated_is_not_counted(failure):
         ("orders.created", "orders.rejected", False), ("stock-reserved", "stock-released", False),
         ("payments-input", "payments-output", False), ("orders-valid", "orders-invalid", False),
         ("users.created", "users.updated", False), ("sms-inbound", "sms-outbound", False),
-        ("shop.uk", "shop.us", False),
+        ("shop.uk", "shop.us", False), ("orders-us", "orders-aus", False), ("mail", "main", False),
     ],
 )  # fmt: skip
 def test_nearly_identical_names(name, other, is_same):
-    assert are_nearly_identical(name, other) == are_nearly_identical(other, name) == is_same
+    for one, two in (name, other), (other, name):
+        assert bool(misspelling_of(one, [two]) or are_same_dead_letters(one, two)) == is_same
 
 
 def test_a_similar_topic_matters_only_if_it_has_records_and_the_name_does_not_exist(cluster):
@@ -204,7 +247,7 @@ from klamm.testing import Cluster, KlammWarning
 
 def application(config, queued):
     with Producer(config | {"linger.ms": 100_000}) as producer:
-        producer.produce("orders-dlq", "tea", timestamp=time.time_ns() // 10**6 - 1000)
+        producer.produce("orders-dlq", "tea", timestamp=time.time_ns() // 10**6 - 60_000)
         queued.append(True)
         while True:
             time.sleep(0.01)

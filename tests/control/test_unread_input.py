@@ -38,6 +38,7 @@ def test_a_group_that_reads_another_topic(cluster):
         cluster.produce("orders", "aborted", transaction="aborted")
         assert hints(cluster) == ""
         cluster.produce("orders", "tea")
+        cluster.wait(topic="orders")  # counting is not reading
         assert "produced to orders. So far, the group reads only refunds" in hints(cluster)
         assert hints(cluster, topic="refunds") == ""
         cluster.produce("refunds", "tea")

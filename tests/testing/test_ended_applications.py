@@ -53,11 +53,9 @@ def test_the_notes_of_another_language(cluster, ending):
     assert "has ended" not in timeout_of(cluster)
 
 
-def test_an_application_of_an_earlier_test_is_not_named(cluster):
-    """The plugin stops the application of this test, and the next test checks the effect."""
-    cluster.run(billing).wait()
+def test_an_application_that_is_stopped_as_at_the_end_of_its_test_is_not_named(cluster):
+    application = cluster.run(billing)
+    application.wait()
     assert timeout_of(cluster).endswith(ENDED)
-
-
-def test_a_later_test(cluster):
+    application.close()
     assert "has ended" not in timeout_of(cluster)

@@ -46,9 +46,11 @@ async def recover(call: ControlCall) -> results.Recovered:
     return await _undo(call, lambda _: True)
 
 
-async def end_all_failures(call: ControlCall, **_: object) -> None:
-    """Do what `recover` does. A cluster that stops runs this in place of a control."""
-    await recover(call)
+async def release_all(call: ControlCall, **_: object) -> None:
+    """End what `recover` ends, but do not wait for the nodes. A cluster that stops runs this in place of a control."""
+    if call.cluster.singleton(Rotations).expiry is not None:
+        await end_expiry(call.cluster)
+    await call.cluster.release_disturbed()
 
 
 def hint_at_shared_failures(call: ControlCall, control: str) -> None:

@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from klamm.control.requests.decoding import Request
     from klamm.kproto.request import TopicPartition
 
-FETCHES: Final = "Fetch|ShareFetch"
 GROUP_REQUESTS: Final = "FindCoordinator|OffsetFetch|OffsetCommit"
 """The APIs that tell a group's consumers from other clients."""
 
@@ -33,14 +32,16 @@ class Delivery(NamedTuple):
         return partition == self.partition and (self.log_end < 0 or offset < self.log_end)
 
 
-async def logged(call: ControlCall, apis: str, since_ms: float = 0) -> list[Request]:
-    """Return all requests of some APIs since a time. Raises ControlError if the log is incomplete or not offered."""
-    # A separate call leaves the reason for the control's timeout as it is.
-    requests, _ = await request_facts(call.cluster.new_call(call.timeout_s), api=apis, since=since_ms, complete=True)
+async def logged(call: ControlCall, apis: str, since_ms: float = 0, *, skips_repeats: bool = False) -> list[Request]:
+    """Return the requests of some APIs since a time. Raises ControlError if the log is incomplete or not offered."""
+    separate = call.cluster.new_call(call.timeout_s)  # so that the reason for the control's timeout stays
+    requests, _ = await request_facts(separate, api=apis, since=since_ms, complete=True, skips_repeats=skips_repeats)
     return requests
 
 
-def deliveries_of(fetches: Iterable[Request]) -> list[Delivery]:
+async def deliveries_since(call: ControlCall, since_ms: float = 0) -> list[Delivery]:
+    """Return the deliveries of the fetches that have arrived since a time. Raises ControlError like `logged`."""
+    fetches = await logged(call, "Fetch|ShareFetch", since_ms, skips_repeats=True)
     return [
         Delivery(request, (row.topic, row.partition), row.log_end)
         for request in fetches

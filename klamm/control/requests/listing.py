@@ -38,6 +38,8 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 _API_KEYS: Final = {api.name.lower(): api.key for api in APIS.values()}
+_RESPONSE_BODY_AT: Final = 8
+"""A logged response begins with its size and its correlation id."""
 _FUTURE_MS: Final = 60_000
 """How far `since` may lie in the future, because the caller's machine has another clock."""
 
@@ -88,12 +90,34 @@ async def requests(
 
 
 async def request_facts(
-    call: ControlCall, *, api: str, since: float | None, complete: bool | None = False, **_other_filters: None
+    call: ControlCall,
+    *,
+    api: str,
+    since: float | None,
+    complete: bool | None = False,
+    skips_repeats: bool = False,
+    **_other_filters: None,
 ) -> tuple[list[Request], int]:
-    """Return the requests of some APIs as typed facts, and the number of evicted requests that may have matched."""
+    """Return the requests of some APIs as typed facts, and the number of evicted requests that may have matched.
+
+    `skips_repeats` leaves out a request that got the same response as its connection's previous one. Nearly all fetches
+    of an idle consumer are like that.
+    """
     wanted = _Filter(_api_keys(api), None, None, None, since or 0, real_time.monotonic())
     logs, epoch_ms, dropped = await _collect(call, wanted, None, complete=complete)
+    if skips_repeats:
+        logs = [log._replace(rings=[_without_repeats(entries) for entries in log.rings]) for log in logs]
     return await run_in_turns(call.cluster.clock, _read(logs, wanted, epoch_ms)), dropped
+
+
+def _without_repeats(entries: list[Entry]) -> list[Entry]:
+    kept, last_bodies = [], dict[int, bytes]()
+    for entry in entries:
+        body = entry.response[_RESPONSE_BODY_AT:]
+        if last_bodies.get(entry.connection) != body:
+            kept.append(entry)
+            last_bodies[entry.connection] = body
+    return kept
 
 
 async def _collect(

@@ -19,7 +19,7 @@ from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.node_context import NodeContext
 from klamm.control.results import Record
 from klamm.control.topic_data.topics import existing_partitions
-from klamm.control.tracking.ledger import AbsenceCheck, Ledger
+from klamm.control.tracking.ledger import AbsenceCheck, Ledger, keep_check
 from klamm.control.waiting.counting import committed_reader, held_back
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -96,13 +96,10 @@ async def records(
         if miss is not None and call.missing is not None:
             call.missing = NotYet(f"{call.missing.reason}; {miss.text}", call.missing.saw)
         raise
-    ledger = call.cluster.singleton(Ledger)
-    ledger.add_returned(rows[-1] for rows in matching.values() if rows)
+    call.cluster.singleton(Ledger).add_returned(topic, found, progress.positions if where is None else None)
     if not found:
-        now_ms = call.cluster.clock.time_ms()
-        ledger.add_check(
-            AbsenceCheck("records", topic, partition, where, 0, 0, progress.topic_id, progress.positions, now_ms)
-        )
+        check = AbsenceCheck("records", topic, partition, where, 0, 0, progress.topic_id, progress.positions)
+        keep_check(call.cluster, check)
     if where is not None:
         from klamm.control.record_filter import doubt_about
 

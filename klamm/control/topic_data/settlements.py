@@ -13,7 +13,7 @@ from klamm.control.errors import CONFLICT, ControlError
 from klamm.control.requests.listing import run_in_turns
 from klamm.control.topic_data.positions import of_existing_group
 from klamm.control.topic_data.topics import existing_partitions
-from klamm.control.tracking.settlement_logs import SavedSettlements, collect_settlements, topic_names
+from klamm.control.tracking.settlement_logs import SavedSettlements, collect_settlements, names_by_topic_id
 
 if TYPE_CHECKING:
     from klamm.control import results
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 async def settlements(call: ControlCall, *, group: str, topic: str | None) -> results.Settlements:
     await catch_up(call)
     rows, gap = await collect_settlements(call.cluster, group, ["rejected", "dropped", "accepted"])
-    names = await call.retry(lambda: call.run_on_any_broker(topic_names, {row.key.topic_id for row in rows}))
+    names = await call.retry(lambda: call.run_on_any_broker(names_by_topic_id, {row.key.topic_id for row in rows}))
     # A deleted topic has no name. Its records do not count, because a new topic may have the same offsets.
     rows = [row for row in rows if row.key.topic_id in names and topic in (None, names[row.key.topic_id])]
     if not rows:

@@ -10,11 +10,13 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Mapping, Sequence
 
+    from klamm.control.call import ControlledCluster
     from klamm.control.results import Record
     from klamm.kproto.request import TopicPartition
 
+_HOLDING_ACTIONS: Final = ("hold", "delay", "throttle", "run")
 _CHECKS_MAX: Final = 1000
 """A limit for a cluster whose tests never repeat their checks. The oldest check is dropped first."""
 
@@ -23,7 +25,7 @@ class AbsenceCheck(NamedTuple):
     """A check that has passed because a topic had no more than `most` records, or none that match `where`.
 
     It has read the topic up to `positions`, has `found` that many records, and has returned at `time_ms`. `topic_id` is
-    empty if the topic did not exist.
+    empty if the topic did not exist. `is_repeated` is set once its test has ended.
     """
 
     control: str
@@ -34,7 +36,8 @@ class AbsenceCheck(NamedTuple):
     found: int
     topic_id: bytes
     positions: Mapping[TopicPartition, int]
-    time_ms: int
+    time_ms: int = 0
+    is_repeated: bool = False
 
 
 class Ledger:
@@ -42,9 +45,11 @@ class Ledger:
 
     def __init__(self) -> None:
         self.inputs: dict[TopicPartition, int] = {}
-        """The first offset that `produce` has written in each partition."""
+        """The first offset that `produce` has written in each partition, until `records` returns one of its topic."""
         self.read_to: dict[TopicPartition, int] = {}
-        """The offset after the last record that a control has returned or counted, in each partition."""
+        """The offset up to which a control has returned or counted all records, in each partition."""
+        self.matched: set[tuple[str, int, int]] = set()
+        """The topic, partition and offset of each record that a filter has returned since the oldest check."""
         self.reading_groups: set[str] = set()
         """The groups that are known to have received a record."""
         self.sought_groups: set[str] = set()
@@ -66,26 +71,51 @@ class Ledger:
     def has_checks(self) -> bool:
         return bool(self._checks)
 
-    def add_returned(self, last_records: Iterable[Record]) -> None:
-        """Note the last record of each partition that `records` has returned."""
-        for record in last_records:
-            partition = record.topic, record.partition
-            self.read_to[partition] = max(self.read_to.get(partition, 0), record.offset + 1)
+    def forget_checks(self, topic: str | None) -> None:
+        self.take_checks(topic)
+        if not self._checks:
+            self.matched.clear()
+
+    def add_returned(
+        self, topic: str, records: Sequence[Record], positions: Mapping[TopicPartition, int] | None
+    ) -> None:
+        """Note what `records` has returned. Without a filter, that is everything before `positions`."""
+        if positions is not None:
+            self.read_to.update(positions)
+        elif self._checks:
+            self.matched.update((topic, record.partition, record.offset) for record in records)
+        if records:
+            _forget_topic(self.inputs, topic)
+
+    def has_returned(self, record: Record) -> bool:
+        is_matched = (record.topic, record.partition, record.offset) in self.matched
+        return is_matched or record.offset < self.read_to.get((record.topic, record.partition), 0)
 
     def add_control(self, name: str, arguments: Mapping[str, Any], result: Any) -> None:
         """Record the effect of a control that has succeeded."""
         if name in ("produce", "end_transaction", "seek"):  # the test has given the application a reason to write
-            self._checks.clear()
+            self.forget_checks(None)
         if name == "produce" and arguments["transaction"] in (None, "committed"):
             for row in result["records"]:
                 self.inputs.setdefault((result["topic"], row["partition"]), row["offset"])
         elif name == "seek":
             self.sought_groups.add(arguments["group"])
         elif name in ("delete_topic", "delete_records"):  # the test no longer expects anyone to read these records
-            self.take_checks(arguments["topic"])
-            for offsets in self.inputs, self.read_to:
-                for key in [(topic, index) for topic, index in offsets if topic == arguments["topic"]]:
-                    del offsets[key]
+            self.forget_checks(arguments["topic"])
+            _forget_topic(self.inputs, arguments["topic"])
+            _forget_topic(self.read_to, arguments["topic"])
         elif name in ("reset", "restore"):
-            for facts in self.inputs, self.read_to, self.reading_groups, self.sought_groups, self._checks:
+            for facts in self.inputs, self.read_to, self.reading_groups, self.sought_groups:
                 facts.clear()
+            self.forget_checks(None)
+
+
+def _forget_topic(offsets: dict[TopicPartition, int], topic: str) -> None:
+    for key in [(name, index) for name, index in offsets if name == topic]:
+        del offsets[key]
+
+
+def keep_check(cluster: ControlledCluster, check: AbsenceCheck) -> None:
+    """Keep a check that has just passed, unless the test holds requests back, and so expects records to come late."""
+    if not cluster.disturbed and not any(rule.do in _HOLDING_ACTIONS for rule in cluster.fault_rules):
+        cluster.singleton(Ledger).add_check(check._replace(time_ms=cluster.clock.time_ms()))

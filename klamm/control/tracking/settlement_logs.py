@@ -85,7 +85,7 @@ def _of_log(log: SettlementLog | None, group_id: str, outcomes: Collection[Outco
 # -- inside a broker --
 
 
-def topic_names(context: NodeContext, topic_ids: Collection[bytes]) -> dict[bytes, str]:
+def names_by_topic_id(context: NodeContext, topic_ids: Collection[bytes]) -> dict[bytes, str]:
     topics = context.broker.metadata.image.topics.by_id
     return {topic_id: topics[topic_id].name for topic_id in topic_ids if topic_id in topics}
 

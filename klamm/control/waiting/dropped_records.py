@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from klamm.control.tracking.settlement_logs import SavedSettlements, collect_settlements, topic_names
+from klamm.control.tracking.settlement_logs import SavedSettlements, collect_settlements, names_by_topic_id
 from klamm.system.humanize import counted
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ async def hint_at_dropped(call: ControlCall, group_id: str, partitions: Collecti
     rows, _ = await collect_settlements(call.cluster, group_id, ["dropped"])
     if not (rows := [row for row in rows if not row.is_dead_letter]):
         return
-    names = await call.run_on_any_broker(topic_names, {row.key.topic_id for row in rows})
+    names = await call.run_on_any_broker(names_by_topic_id, {row.key.topic_id for row in rows})
     known_drops, wanted = call.cluster.singleton(SavedSettlements).known_drops, set(partitions)
     new = {
         (row.key, offset): row.deliveries

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.existence import topic_names
-from klamm.control.names import are_nearly_identical, partition_names
-from klamm.control.requests.deliveries import FETCHES, GROUP_REQUESTS, deliveries_of, logged, to_group
+from klamm.control.names import misspelling_of, partition_names
+from klamm.control.requests.deliveries import GROUP_REQUESTS, deliveries_since, logged, to_group
 from klamm.control.tracking.consumers import former_topics
 from klamm.control.tracking.ledger import Ledger
 from klamm.control.waiting.partitions import partitions_with_records
@@ -98,7 +98,7 @@ class _Reads(NamedTuple):
 
 
 async def _reads(call: ControlCall, group_id: str) -> _Reads:
-    deliveries, group_requests = deliveries_of(await logged(call, FETCHES)), await logged(call, GROUP_REQUESTS)
+    deliveries, group_requests = await deliveries_since(call), await logged(call, GROUP_REQUESTS)
     return _Reads(deliveries, to_group(group_id, deliveries, group_requests), group_requests)
 
 
@@ -135,21 +135,19 @@ async def warn_if_nothing_was_read(
             ledger.reading_groups.add(group_id)
         elif skipped and not _is_set_by_admin(group_id, reads.group_requests):
             _warn_of_skipped(call, group_id, skipped, reads)
-        elif unread := unread_topics(twins, ledger.read_to, reads.of_anyone):
-            own = next(name for name in sorted(own_topics) if are_nearly_identical(name, unread[0]))
+        elif unread := unread_topics(twins, reads.of_anyone):
+            own = next(name for name in sorted(own_topics) if misspelling_of(name, unread[:1]))
             call.warnings.append(f"wait: group {group_id} reads the empty topic {own}, and not {unread[0]}")
-        elif not skipped and (unread := unread_topics(inputs, ledger.read_to, reads.of_anyone)):
+        elif not skipped and (unread := unread_topics(inputs, reads.of_anyone)):
             call.hints.append(_unread_input(group_id, unread, own_topics))
 
 
-def unread_topics(
-    firsts: Mapping[TopicPartition, int], read_to: Mapping[TopicPartition, int], deliveries: Sequence[Delivery]
-) -> list[str]:
-    """Return the topics in which no client or control has read any of the records that begin at these offsets."""
+def unread_topics(firsts: Mapping[TopicPartition, int], deliveries: Sequence[Delivery]) -> list[str]:
+    """Return the topics in which no client has fetched any of the records that begin at these offsets."""
     read = {
         name
         for (name, index), offset in firsts.items()
-        if offset < read_to.get((name, index), 0) or any(each.may_include((name, index), offset) for each in deliveries)
+        if any(each.may_include((name, index), offset) for each in deliveries)
     }
     return sorted({name for name, _ in firsts} - read)
 
@@ -203,5 +201,5 @@ def _warn_of_skipped(call: ControlCall, group_id: str, skipped: Mapping[TopicPar
 async def _twins_with_records(call: ControlCall, own_topics: set[str]) -> dict[TopicPartition, int]:
     """Return the first offsets of the topics that have records and nearly the name of one of a group's topics."""
     others = set(await call.run_on_any_broker(topic_names)) - own_topics
-    twins = sorted(name for name in others if any(are_nearly_identical(name, own) for own in own_topics))
+    twins = sorted({twin for own in own_topics if (twin := misspelling_of(own, others))})
     return await call.run_on_any_broker(partitions_with_records, twins) if twins else {}

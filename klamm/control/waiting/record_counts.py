@@ -12,9 +12,9 @@ from klamm.control.catching_up import scopes
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.existence import topic_names
-from klamm.control.names import are_nearly_identical, are_siblings, is_clear_typo, partition_names
+from klamm.control.names import are_same_dead_letters, are_siblings, is_clear_typo, misspelling_of, partition_names
 from klamm.control.node_context import NodeContext
-from klamm.control.tracking.ledger import AbsenceCheck, Ledger
+from klamm.control.tracking.ledger import AbsenceCheck, Ledger, keep_check
 from klamm.control.waiting.counting import committed_reader, count_records, held_back
 from klamm.control.waiting.partitions import awaited_partitions, partitions_anywhere, partitions_with_records
 from klamm.kproto.request import TopicPartition
@@ -74,13 +74,11 @@ async def check_max_records(
         has_doubt = await _warn_of_hidden_records(call, limits, list(counted.positions), unreplicated)
     else:
         has_doubt = await _warn_of_typo(call, topic) or await hint_at_other_topic(call, topic)
-    ledger, now_ms = call.cluster.singleton(Ledger), call.cluster.clock.time_ms()
     if has_doubt:  # one warning for the topic is enough
-        ledger.take_checks(topic)
+        call.cluster.singleton(Ledger).forget_checks(topic)
     else:
-        ledger.add_check(
-            AbsenceCheck("wait", topic, index, None, most, counted.records, counted.topic_id, counted.positions, now_ms)
-        )
+        check = AbsenceCheck("wait", topic, index, None, most, counted.records, counted.topic_id, counted.positions)
+        keep_check(call.cluster, check)
     return {"topic": topic, "records": counted.records}
 
 
@@ -137,12 +135,14 @@ async def _warn_of_typo(call: ControlCall, topic: str) -> bool:
 
 async def hint_at_other_topic(call: ControlCall, topic: str) -> bool:
     """Give a hint if a topic with nearly the name of a missing one has records, as "a.DLT" for "a-dlq"."""
-    similar = [name for name in await call.run_on_any_broker(topic_names) if are_nearly_identical(topic, name)]
+    others = set(await call.run_on_any_broker(topic_names)) - {topic}
+    meant = misspelling_of(topic, others)
+    similar = [name for name in sorted(others) if name == meant or are_same_dead_letters(topic, name)]
     if not similar or not (filled := await call.run_on_any_broker(partitions_with_records, similar)):
         return False
-    meant, _ = min(filled)
+    other, _ = min(filled)
     call.hints.append(
-        f"wait: topic {topic} is empty only because it does not exist; did you mean {meant}, which has records? "
+        f"wait: topic {topic} is empty only because it does not exist; did you mean {other}, which has records? "
         f"If not, create {topic}"
     )
     return True

@@ -150,12 +150,15 @@ class CuttingTimes(FromPython):
         return super().datum(schema, _cut_off(schema, value))
 
     def choice(self, union: AvroSchema, value: Any) -> tuple[Reading, Any]:
-        if isinstance(value, FromObject):
-            holding = fitting(union, value)
-            cutting = [branch for branch in union.branches if _cut_off(branch, value) is not value]
-            if cutting and not any(has_type_of(branch, value) for branch in holding):
-                return Reading(cutting[0], value), self.datum(cutting[0], value)
-        return super().choice(union, value)
+        if not isinstance(value, FromObject):
+            return super().choice(union, value)
+        try:
+            return FromPython().choice(union, value)  # prefer a branch that holds the whole value
+        except MismatchError:
+            if not (cutting := [branch for branch in union.branches if _cut_off(branch, value) is not value]):
+                raise
+        branch = min(cutting, key=lambda each: logical.logical_type(each) == "date")  # a date loses the most
+        return Reading(branch, value), self.datum(branch, value)
 
 
 def _cut_off(schema: AvroSchema, value: Any) -> Any:

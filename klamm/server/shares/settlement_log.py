@@ -6,7 +6,7 @@ group's start offset. Only a cluster with controls keeps this log.
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict, deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from klamm.coordinators.shares.state_batches import StateBatch
     from klamm.kproto.records import Batch
     from klamm.runtime.clock import Clock
-    from klamm.server.shares.acquiring import Acquired
     from klamm.server.shares.delivery import Acknowledgement
 
 Outcome: TypeAlias = Literal["accepted", "rejected", "dropped"]
@@ -90,16 +89,16 @@ class SettlementRecorder:
 
     def __init__(self, log: SettlementLog, key: SharePartitionKey, clock: Clock) -> None:
         self._log, self._key, self._clock = log, key, clock
-        self._empty: set[int] = set()
-        """The in-flight offsets that have no record."""
+        self._records: list[int] = []
+        """The in-flight offsets that have a record, in ascending order. A gap can have millions of offsets."""
 
-    def fetched(self, data: memoryview, acquired: Sequence[Acquired], start_offset: int) -> None:
-        """Note what a member has acquired. `data` has the batches, and `start_offset` is the group's."""
-        empty = {offset for each in acquired for offset in range(each.first, each.last + 1)}
+    def fetched(self, data: memoryview, start_offset: int) -> None:
+        """Note the batches of what a member has acquired. `start_offset` is the group's."""
+        offsets = set(self._records)
         for batch in batches(data):
             if not batch.is_control:
-                empty.difference_update(_record_offsets(batch))
-        self._empty = empty.union(offset for offset in self._empty if offset >= start_offset)
+                offsets.update(_record_offsets(batch))
+        self._records = sorted(offset for offset in offsets if offset >= start_offset)
 
     def settled(self, changed: Iterable[StateBatch], acknowledgements: Sequence[Acknowledgement] = ()) -> None:
         """Record new states. Without `acknowledgements`, the broker has released the records itself."""
@@ -114,10 +113,10 @@ class SettlementRecorder:
                 )
 
     def _with_records(self, offsets: range) -> Iterator[range]:
-        for is_empty, group in groupby(offsets, self._empty.__contains__):
-            if not is_empty:
-                run = list(group)
-                yield range(run[0], run[-1] + 1)
+        first, end = bisect_left(self._records, offsets.start), bisect_left(self._records, offsets.stop)
+        for _, group in groupby(range(first, end), lambda index: self._records[index] - index):  # consecutive offsets
+            run = list(group)
+            yield range(self._records[run[0]], self._records[run[-1]] + 1)
 
 
 def _record_offsets(batch: Batch) -> Iterable[int]:

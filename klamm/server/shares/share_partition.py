@@ -231,7 +231,7 @@ class SharePartition:
                 self._expire_later()
                 data = records.holding(acquired)
                 if self._recorder is not None:
-                    self._recorder.fetched(data, acquired, delivery.start_offset)
+                    self._recorder.fetched(data, delivery.start_offset)
                 return Fetched(data, acquired)
         return None
 

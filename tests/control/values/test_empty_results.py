@@ -128,7 +128,7 @@ def test_json_as_text_finds_the_same_json(cluster, topic):
 
 
 def test_the_survey_goes_on_only_while_a_term_is_in_doubt(cluster, topic, monkeypatch):
-    monkeypatch.setattr(filter_survey, "_RECORDS_MIN", 2)
+    monkeypatch.setattr(filter_survey, "_SAMPLE", 2)
     cluster.produce(topic, values=[{"n": 1, "total": "1.00"}] * 5 + [{"n": "2", "total": "2.00"}])
     assert "offset 5" in hint(cluster, topic, value={"total": 2})
     assert hint(cluster, topic, value={"n": 2}) == ""

@@ -17,7 +17,6 @@ CASES = [
     (MILLIS, NOW),
     (MILLIS, datetime(1969, 12, 31, 23, 59, 59, 123456, tzinfo=UTC)),
     (["null", MILLIS], NOW),
-    (["string", MILLIS], NOW),
     ({"type": "array", "items": ["null", record("Inner", at=MILLIS)]}, [{"at": NOW}]),
     (logical("long", "local-timestamp-millis"), NOW.replace(tzinfo=None)),
     (logical("long", "local-timestamp-micros"), NOW),
@@ -47,3 +46,16 @@ def test_a_time_is_written_as_by_fastavro_and_found_again(cluster, index):
 def test_a_string_that_is_too_precise_is_refused_with_the_reason(cluster):
     with pytest.raises(ControlError, match="holds only 3 digits after the seconds"):
         cluster.produce("t0", {"f": NOW.isoformat()}, value_schema="latest")
+
+
+@pytest.mark.parametrize(
+    ("branches", "stored"),
+    [(["string", MILLIS], NOW.isoformat()), ([logical("int", "date"), MILLIS], NOW.replace(microsecond=999000))],
+)
+@pytest.mark.filterwarnings("ignore::klamm.testing.KlammWarning")
+def test_a_union_keeps_as_much_of_a_time_as_it_can(branches, stored):
+    schema = record(f=branches)
+    with Cluster(registry=True, seed={"schemas": [{"subject": "t-value", "schema": schema}]}) as cluster:
+        cluster.produce("t", {"f": NOW}, value_schema="latest")
+        (found,) = cluster.records("t")
+    assert fastavro.schemaless_reader(io.BytesIO(found.value[5:]), schema) == {"f": stored}

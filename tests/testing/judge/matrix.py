@@ -164,8 +164,10 @@ def verdict(cell):
         warnings.simplefilter("always", KlammWarning)
         try:
             _run(cell)
-        except (ControlError, AssertionError) as error:
+        except ControlError as error:
             return "fails", str(error)
+        except AssertionError:
+            return "fails", "the test's assertion"
     texts = [str(each.message) for each in shown if each.category is KlammWarning]
     return "warns" if texts else "passes", "\n".join(texts)
 
