@@ -30,7 +30,7 @@ func (c *Cluster) endChecks(hasPassed bool) {
 	c.mu.Unlock()
 	for _, topic := range topics {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*recheckTimeout) // a process that is frozen cannot time out
-		_, warnings, err := c.post(ctx, "recheck", Args{"topic": topic, "timeout": recheckTimeout.Seconds()})
+		_, warnings, err := c.post(ctx, "recheck", Args{"topic": topic, "timeout": duration(recheckTimeout)})
 		cancel()
 		if err != nil {
 			return // the cluster has stopped, has an outage, or is older than this package

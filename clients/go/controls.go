@@ -32,6 +32,13 @@ const AllPartitions = -1
 // Args are the arguments of a control, with the names of the control port.
 type Args map[string]any
 
+// A duration is sent with its unit, because klamm suspects that a large bare number was meant as milliseconds.
+type duration time.Duration
+
+func (d duration) MarshalJSON() ([]byte, error) {
+	return json.Marshal(fmt.Sprintf("%dms", time.Duration(d).Round(time.Millisecond).Milliseconds()))
+}
+
 // Control runs a control by its name, and decodes its result as JSON into result, unless that is nil.
 //
 // Each control returns when its effect holds on all running nodes. Its timeout is the deadline of the context,
@@ -75,22 +82,22 @@ func timeoutOf(ctx context.Context, control string) time.Duration {
 
 // send runs a control, and returns its warnings.
 func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time.Duration, result any) ([]string, error) {
-	all := Args{"timeout": timeout.Seconds()}
+	all := Args{"timeout": duration(timeout)}
 	maps.Copy(all, args)
 	// The request outlives the deadline, because its response explains the timeout.
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	// A timeout among the arguments can have units, which only klamm reads. It applies unless there is a deadline.
 	// klamm adds "during" to the timeout, but a deadline includes it.
-	seconds, isInSeconds := args["during"].(float64)
-	during := time.Duration(seconds * float64(time.Second))
+	held, isTyped := args["during"].(duration)
+	during := time.Duration(held)
 	_, hasDeadline := ctx.Deadline()
 	if hasDeadline && during > timeout {
 		return nil, fmt.Errorf("klamm: the context ends before the check for %v does: %w", during, context.DeadlineExceeded)
 	} else if hasDeadline && args["timeout"] == nil {
-		all["timeout"] = (timeout - during).Seconds()
+		all["timeout"] = duration(timeout - during)
 	}
-	if hasDeadline || (args["timeout"] == nil && (isInSeconds || args["during"] == nil)) {
+	if hasDeadline || (args["timeout"] == nil && (isTyped || args["during"] == nil)) {
 		longer, cancel = context.WithTimeout(longer, timeout+during+responseTime)
 		defer cancel()
 	}
@@ -311,7 +318,7 @@ func (c *Cluster) CheckMaxRecords(ctx context.Context, topic string, records int
 // CheckMaxRecordsDuring is CheckMaxRecords, but keeps checking for a time, for an application that may write later.
 // If the context has a deadline, it must allow for that time.
 func (c *Cluster) CheckMaxRecordsDuring(ctx context.Context, topic string, records int, during time.Duration) error {
-	return c.Control(ctx, "wait", Args{"topic": topic, "max_records": records, "during": during.Seconds()}, nil)
+	return c.Control(ctx, "wait", Args{"topic": topic, "max_records": records, "during": duration(during)}, nil)
 }
 
 // Recheck repeats the checks for absence of one topic, or for "" of all, and warns if one has returned too early.
@@ -551,12 +558,12 @@ func (c *Cluster) ExpireTokens(ctx context.Context, user string) (Expired, error
 
 // Advance makes all that exists now older. Members that are alive stay in their groups.
 func (c *Cluster) Advance(ctx context.Context, by time.Duration) (Aged, error) {
-	return call[Aged](ctx, c, "advance", Args{"by": by.Seconds()})
+	return call[Aged](ctx, c, "advance", Args{"by": duration(by)})
 }
 
 // AdvanceWithDetails is Advance, but also counts the committed offsets that have expired.
 func (c *Cluster) AdvanceWithDetails(ctx context.Context, by time.Duration) (AgedDetails, error) {
-	return call[AgedDetails](ctx, c, "advance", Args{"by": by.Seconds(), "details": true})
+	return call[AgedDetails](ctx, c, "advance", Args{"by": duration(by), "details": true})
 }
 
 // Snapshot remembers the state of the cluster.

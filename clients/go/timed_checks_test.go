@@ -16,7 +16,7 @@ func TestAHeldCheckSeesALateRecord(t *testing.T) {
 	contains(t, c.CheckMaxRecordsDuring(ctx, "dead", 0, time.Hour), "the context ends before")
 	written := make(chan klamm.Produced)
 	time.AfterFunc(200*time.Millisecond, func() { written <- must(c.Produce(ctx, "dead", "late")) })
-	t.Run("wait.during", func(t *testing.T) { equal(t, status(nil, c.CheckMaxRecordsDuring(ctx, "dead", 0, time.Minute)), 409) })
+	t.Run("wait.during", func(t *testing.T) { equal(t, status(nil, c.CheckMaxRecordsDuring(ctx, "dead", 0, 2*time.Minute)), 409) })
 	<-written
 }
 
@@ -27,4 +27,12 @@ func TestTheWaitForReplicasCanFail(t *testing.T) {
 	equal(t, c.WaitForInSync(ctx, "copied"), nil)
 	must(c.PauseNodeWith(ctx, 2, klamm.FailureOptions{NoFailover: true}))
 	t.Run("wait.in_sync", func(t *testing.T) { equal(t, status(nil, c.WaitForInSync(within(t, 100*time.Millisecond), "")), 408) })
+}
+
+func TestALongDurationIsNotTakenForMilliseconds(t *testing.T) {
+	c, ctx := klamm.Start(t), within(t, 5*time.Minute)
+	equal(t, standardError(t, func() {
+		must(c.Advance(ctx, 50*time.Minute))
+		must(c.Advance(ctx, time.Microsecond))
+	}), "")
 }

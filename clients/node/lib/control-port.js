@@ -57,10 +57,11 @@ async function exchange(method, { host, hostname, port, pathname }, content, tim
   return { status: Number(text.split(" ", 2)[1]), result, warnings, cause: error?.message ?? "connection closed" };
 }
 
-/** Only klamm reads durations with units; for those, its own timeout has to do. */
+/** Only klamm reads other units than ms; for those, its own timeout has to do. */
 function limitMs({ timeout = 10, during }) {
-  const seconds = timeout + (during ?? 0);
-  return typeof timeout === "number" && typeof seconds === "number" && seconds >= 0 ? Math.min(seconds * 1000 + RESPONSE_MS, 2 ** 31 - 1) : 0;
+  const toMs = (duration) => (typeof duration === "number" ? duration * 1000 : Number(/^(\d+)ms$/.exec(duration)?.[1]));
+  const totalMs = toMs(timeout) + toMs(during ?? 0);
+  return totalMs >= 0 ? Math.min(totalMs + RESPONSE_MS, 2 ** 31 - 1) : 0;
 }
 
 module.exports = { ControlError, describe, post };

@@ -22,11 +22,16 @@ function toArguments(given) {
     if (isInvalid && name !== "timeout" && !DATA.includes(name)) throw new TypeError(`${name} must not be ${value}`);
   }
   const args = snakeCase(given);
-  for (const key of ["timeout", "by", "during"]) if (["number", "bigint"].includes(typeof args[key])) args[key] = Number(args[key]) / 1000;
+  for (const key of ["timeout", "by", "during"]) if (["number", "bigint"].includes(typeof args[key])) args[key] = withUnit(Number(args[key]));
   for (const key of DATA) if (args[key] !== undefined) args[key] = toData(args[key], key);
   if (typeof args.records === "object") args.records = mapped(args.records, toArguments);
   if (isObject(args.control)) args.control = toArguments(args.control);
   return args;
+}
+
+/** klamm suspects that a large bare number, which is in seconds, was meant as milliseconds. */
+function withUnit(ms) {
+  return Number.isFinite(ms) ? `${Math.round(ms)}ms` : ms;
 }
 
 /**

@@ -11,8 +11,14 @@ after(() => cluster.stop());
 test("a held check sees a late record", async () => {
   await cluster.wait({ topic: "late", maxRecords: 0, during: 600, timeout: 500 });
   const late = sleep(200).then(() => cluster.produce("late", "tea"));
-  await assert.rejects(cluster.wait({ topic: "late", maxRecords: 0, during: "1m" }), { status: 409 }, "wait.during");
+  await assert.rejects(cluster.wait({ topic: "late", maxRecords: 0, during: 120_000 }), { status: 409 }, "wait.during");
   await late;
+});
+
+test("a long duration is not doubted", async (t) => {
+  const { mock } = t.mock.method(process.stderr, "write", () => true);
+  for (const by of [3_000_000, 1e-7]) await cluster.advance(by, { timeout: 3_000_000 });
+  assert.deepEqual(mock.calls, []);
 });
 
 test("the wait for replicas can fail", async () => {

@@ -296,7 +296,7 @@ public abstract class Controls {
 
     /** Keeps checking for a time, for an application that may write later. That time is added to the timeout. */
     public void checkMaxRecords(String topic, long records, Duration during) {
-        call("wait", "topic", topic, "max_records", records, "during", seconds(during));
+        call("wait", "topic", topic, "max_records", records, "during", withUnit(during));
     }
 
     /** Waits until all replicas of all partitions are in sync, for example after a broker has come back. */
@@ -539,14 +539,14 @@ public abstract class Controls {
 
     /** Makes all that exists now older. Members that are alive stay in their groups. */
     public Advanced advance(Duration by) {
-        Map<String, Object> counts = call("advance", "by", seconds(by));
+        Map<String, Object> counts = call("advance", "by", withUnit(by));
         return new Advanced(Json.number(counts, "expired_members"), Json.number(counts, "kept_members"),
                 Json.number(counts, "aborted_transactions"), Json.number(counts, "deleted_records"));
     }
 
     /** Advances like {@link #advance}, and also counts the committed offsets that have expired. */
     public AdvanceDetails advanceWithDetails(Duration by) {
-        Map<String, Object> counts = call("advance", "details", true, "by", seconds(by));
+        Map<String, Object> counts = call("advance", "details", true, "by", withUnit(by));
         return new AdvanceDetails(Json.number(counts, "expired_members"), Json.number(counts, "kept_members"),
                 Json.number(counts, "aborted_transactions"), Json.number(counts, "deleted_records"),
                 Json.number(counts, "expired_offsets"));
@@ -617,7 +617,7 @@ public abstract class Controls {
     /** Runs a control, and passes each of its warnings to {@code onWarning}. */
     Object send(String name, Map<String, ?> arguments, Consumer<String> onWarning) {
         Map<String, Object> all = new LinkedHashMap<>(arguments);
-        if (all.put("timeout", seconds(timeout(name))) != null) {
+        if (all.put("timeout", withUnit(timeout(name))) != null) {
             throw new IllegalArgumentException("use within(Duration) to set the timeout of a control");
         }
         byte[] body = Json.write(all).getBytes(UTF_8);
@@ -651,12 +651,13 @@ public abstract class Controls {
         }
     }
 
-    /** klamm adds `during` to the timeout. Only klamm reads durations with units, so those have no limit here. */
+    /** klamm adds `during` to the timeout. Only klamm reads other units than ms, so those have no limit here. */
     private int responseLimitMs(String name, Object during) {
-        if (during != null && !(during instanceof Number)) {
+        String text = during == null ? "0ms" : during.toString();
+        if (!text.matches("\\d+ms")) {
             return Integer.MAX_VALUE;
         }
-        double duringMs = during == null ? 0 : ((Number) during).doubleValue() * 1000;
+        double duringMs = Double.parseDouble(text.replace("ms", ""));
         return (int) Math.min(timeout(name).plus(RESPONSE_GRACE).toMillis() + duringMs, Integer.MAX_VALUE);
     }
 
@@ -717,7 +718,8 @@ public abstract class Controls {
         return constant.name().toLowerCase(Locale.ROOT);
     }
 
-    private static double seconds(Duration duration) {
-        return duration.toMillis() / 1000.0;
+    /** klamm suspects that a large bare number, which is in seconds, was meant as milliseconds. */
+    private static String withUnit(Duration duration) {
+        return duration.toMillis() + "ms";
     }
 }

@@ -24,9 +24,18 @@ class TimedChecksTest {
         klamm.within(Duration.ofMillis(500)).checkMaxRecords("empty", 0, Duration.ofMillis(600));
         var late = CompletableFuture.runAsync(() -> klamm.produce("empty", "late"),
                 CompletableFuture.delayedExecutor(200, TimeUnit.MILLISECONDS));
-        Executable held = () -> klamm.checkMaxRecords("empty", 0, PATIENT);
+        Executable held = () -> klamm.checkMaxRecords("empty", 0, Duration.ofMinutes(2));
         assertEquals(409, assertThrows(ControlException.class, held, "wait.during").status());
         late.join();
+    }
+
+    @Test
+    void aLongDurationIsNotTakenForMilliseconds() {
+        Duration longTime = Duration.ofMinutes(50);
+        assertEquals("", StandardError.printedBy(() -> {
+            klamm.within(longTime).advance(longTime);
+            klamm.within(longTime).advance(Duration.ofNanos(1));
+        }));
     }
 
     @Test
