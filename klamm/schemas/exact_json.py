@@ -57,6 +57,8 @@ class FromObject(str):
     """The string for a date, time or UUID that a test has passed, which is its `source`."""
 
     source: date | time | UUID
+    is_from_package = False
+    """Whether a package has sent it. It is then used as a plain string wherever that works, with all its digits."""
 
 
 class FromTuple(list[Any]):
@@ -73,11 +75,6 @@ class ListWithBytes(list[Any]):
     """A list like `ObjectWithBytes`."""
 
     native: Any
-
-
-def native_of(value: Any) -> Any:
-    """Return a value that a test has passed, with bytes in place of the base64 that a package has sent for them."""
-    return value.native if isinstance(value, ObjectWithBytes | ListWithBytes) else value
 
 
 class Quantity(str):

@@ -61,7 +61,7 @@ def _is_strings(items: object) -> bool:
 def _time(text: str) -> str:
     with suppress(ValueError):  # another spelling, such as Java's with a zone's name, stays a string
         moment = FromObject(text)
-        moment.source = datetime.fromisoformat(text)
+        moment.source, moment.is_from_package = datetime.fromisoformat(text), True
         return moment
     return text
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import math
 import reprlib
 import struct
-from typing import Any, Final, Protocol
+from collections.abc import Callable
+from typing import Any, Final, Protocol, TypeVar
 
-from klamm.schemas.exact_json import Number, decimal_of
+from klamm.schemas.exact_json import ListWithBytes, Number, ObjectWithBytes, decimal_of
 
+_T = TypeVar("_T")
 _FLOAT: Final = struct.Struct("<f")
 _NOT_FINITE: Final = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.inf}
 
@@ -143,3 +145,19 @@ def shown_real(number: float, *, is_single: bool) -> float | str:
         if abs(short) <= 3.4028235e38 and _FLOAT.pack(short) == _FLOAT.pack(number):
             return short
     return number
+
+
+def with_native_bytes(use: Callable[[Any], _T], value: Any) -> _T:
+    """Call `use` with bytes in place of the base64 that a package has sent for them, or else with the base64.
+
+    The base64 is for a schema that has a string field there, as is usual for Go's `[]byte`.
+    """
+    if not isinstance(value, ObjectWithBytes | ListWithBytes):
+        return use(value)
+    try:
+        return use(value.native)
+    except MismatchError as error:
+        try:
+            return use(value)
+        except MismatchError:
+            raise error from None

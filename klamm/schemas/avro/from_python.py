@@ -9,6 +9,7 @@ forms of docs/reference/values.md apply if there is no such branch.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import UTC, date, datetime, time
 from typing import Any, Final
 from uuid import UUID
@@ -33,6 +34,7 @@ class FromPython(FromJson):
 
     def doubts(self, schema: AvroSchema, value: Any, path: str = "") -> Iterator[str]:
         """Yield why a consumer may get something else than the test means. `datum` must have accepted the value."""
+        value = self.plain_if_fitting(schema, value)
         if schema.type_name == "union":
             reading, _ = self.choice(schema, value)
             if isinstance(value, dict) and (other := self._rival(schema, value, reading)):
@@ -47,6 +49,14 @@ class FromPython(FromJson):
                 yield from self.doubts(inner, item, f"{path}[{step}]" if isinstance(step, int) else f"{path}.{step}")
         elif doubt := self._misfit(schema, value) or _zone_doubt(schema, value):
             yield f"{path}: {doubt}"
+
+    def plain_if_fitting(self, schema: AvroSchema, value: Any) -> Any:
+        """Return a package's time as a plain string if that fits the schema. Other values are returned as they are."""
+        if isinstance(value, FromObject) and value.is_from_package:
+            with suppress(MismatchError):
+                self.datum(schema, str(value))
+                return str(value)
+        return value
 
     def _rival(self, union: AvroSchema, value: dict[str, Any], chosen: Reading) -> AvroSchema | None:
         """Return the branch that Confluent's serializer would give an object, if that is not the chosen one."""
@@ -147,7 +157,7 @@ class CuttingTimes(FromPython):
     """
 
     def datum(self, schema: AvroSchema, value: Any) -> Any:
-        return super().datum(schema, _cut_off(schema, value))
+        return super().datum(schema, _cut_off(schema, self.plain_if_fitting(schema, value)))
 
     def choice(self, union: AvroSchema, value: Any) -> tuple[Reading, Any]:
         if not isinstance(value, FromObject):

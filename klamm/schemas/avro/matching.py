@@ -25,6 +25,9 @@ class Matcher:
 
     def matches(self, schema: AvroSchema, shown: Any, wanted: Any) -> bool:
         spend()
+        plain = self._wanted.plain_if_fitting(schema, wanted)
+        if plain is not wanted and self.matches(schema, shown, plain):
+            return True
         if schema.type_name == "union":
             stored = _stored_reading(schema, shown)
             if isinstance(wanted, dict | list):

@@ -26,8 +26,7 @@ from klamm.schemas.avro.from_python import CuttingTimes
 from klamm.schemas.avro.matching import Matcher
 from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
-from klamm.schemas.exact_json import native_of
-from klamm.schemas.values import MismatchError, shown_real
+from klamm.schemas.values import MismatchError, shown_real, with_native_bytes
 
 _CONTAINERS_PER_CALL: Final = 50
 """How deeply arrays, maps and unions are nested in one call of fastavro."""
@@ -76,7 +75,10 @@ class AvroCodec:
         return self._serialized(FromJson("either" if is_standard else "number").datum(self._schema, value))
 
     def write_passed(self, value: Any) -> tuple[bytes, str]:
-        converter, value = CuttingTimes(), native_of(value)
+        return with_native_bytes(self._write_passed, value)
+
+    def _write_passed(self, value: Any) -> tuple[bytes, str]:
+        converter = CuttingTimes()
         data = self._serialized(converter.datum(self._schema, value))
         if self._is_bare and isinstance(value, str) and not value.isascii():
             return (
@@ -86,10 +88,11 @@ class AvroCodec:
         return data, next(converter.doubts(self._schema, value), "")
 
     def matches(self, data: bytes, wanted: Any) -> bool:
-        return Matcher().matches(self._schema, self.read(data, is_readable=True), native_of(wanted))
+        shown = self.read(data, is_readable=True)
+        return with_native_bytes(lambda form: Matcher().matches(self._schema, shown, form), wanted)
 
     def check_filter(self, wanted: Any) -> None:
-        Matcher().check(self._schema, native_of(wanted))
+        with_native_bytes(lambda form: Matcher().check(self._schema, form), wanted)
 
     def _serialized(self, datum: Any) -> bytes:
         if self._is_bare:

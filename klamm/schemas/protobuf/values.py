@@ -24,9 +24,17 @@ from google.protobuf.message_factory import GetMessageClass
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
-from klamm.schemas.exact_json import FromObject, Number, decimal_of, native_of, write_exact
+from klamm.schemas.exact_json import FromObject, Number, decimal_of, write_exact
 from klamm.schemas.json_matching import json_matches
-from klamm.schemas.values import MismatchError, expected, is_same_scalar, real_number, shown_real, whole_number
+from klamm.schemas.values import (
+    MismatchError,
+    expected,
+    is_same_scalar,
+    real_number,
+    shown_real,
+    whole_number,
+    with_native_bytes,
+)
 from klamm.tuples import NamedTuple
 
 _ANY, _VALUE, _STRUCT, _LIST = (f"google.protobuf.{name}" for name in ("Any", "Value", "Struct", "ListValue"))
@@ -77,11 +85,12 @@ class ProtobufCodec:
         return _serialized(self._descriptor, value)
 
     def write_passed(self, value: Any) -> tuple[bytes, str]:
-        return self.write(native_of(value)), ""
+        return with_native_bytes(self.write, value), ""
 
     def matches(self, data: bytes, wanted: Any) -> bool:
         try:
-            return _matches(_parsed(self._descriptor, data), native_of(wanted))
+            message = _parsed(self._descriptor, data)
+            return with_native_bytes(lambda form: _matches(message, form), wanted)
         except Error as error:
             raise ValueError(f"the data does not match its Protobuf schema: {error}") from None
 
