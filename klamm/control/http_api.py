@@ -156,6 +156,9 @@ class ControlPort:
             fields |= self._cluster.private_fields
         for name in "client_config", "client_properties":  # a node may have been relocated since the startup
             fields[name] = {**fields.get(name, {}), "bootstrap.servers": fields["bootstrap_servers"]}
+        brokers, available = self._cluster.brokers, self._cluster.available_brokers
+        if "registry" in fields and available and available[0] is not brokers[0]:
+            fields["available_registry"] = fields["registry"].split(",")[brokers.index(available[0])]
         return fields
 
     async def _array(self, items: Iterable[bytes], before: bytes = b"", after: bytes = b"") -> Response:
