@@ -31,9 +31,10 @@ const (
 // Its crash is returned once: by the current or next wait, or else by Stop or Wait. A crash that nothing has
 // returned fails the test.
 type Application struct {
-	cluster  *Cluster
-	name     string
-	isOfTest bool
+	cluster   *Cluster
+	name      string
+	isOfTest  bool
+	isCommand bool
 	// begin starts a launch. The function that it returns blocks until the launch ends, and returns its crash.
 	begin      func(*launch) (func() error, error)
 	current    atomic.Pointer[launch]
@@ -45,6 +46,7 @@ type Application struct {
 type launch struct {
 	name       string
 	startedMs  int64
+	addresses  ready // those that a command gets
 	stoppedMs  atomic.Int64
 	leftGroup  atomic.Pointer[string] // a group that some consumer had left unasked before the stop
 	interrupt  func()
@@ -122,6 +124,9 @@ func (a *Application) start() error {
 		}
 	}
 	l.name = a.name
+	if a.isCommand {
+		l.addresses = c.currentAddresses()
+	}
 	c.noteApplication(applicationNote{text: a.name + " starts"})
 	c.mu.Lock()
 	defer c.mu.Unlock()

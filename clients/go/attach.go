@@ -51,7 +51,7 @@ func Connect(ctx context.Context, controlURL string) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.describe(request); err != nil {
+	if err := c.describe(request, &c.ready); err != nil {
 		return nil, fmt.Errorf("klamm: cannot attach to %s: %w", request.URL.Host, err)
 	}
 	c.isAttached = true
@@ -62,7 +62,20 @@ func Connect(ctx context.Context, controlURL string) (*Cluster, error) {
 // ControlURL returns the URL with which another process can attach to the cluster. It contains a secret.
 func (c *Cluster) ControlURL() string { return c.ready.Control }
 
-func (c *Cluster) describe(request *http.Request) error {
+// currentAddresses asks the cluster for its addresses, which a failure can change. If it cannot tell, the known ones apply.
+func (c *Cluster) currentAddresses() ready {
+	ctx, cancel := context.WithTimeout(context.Background(), responseTime)
+	defer cancel()
+	var current ready
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.ready.Control+"/cluster", nil)
+	if err != nil || c.describe(request, &current) != nil {
+		current = c.addresses()
+		current.Registry = c.ready.Registry
+	}
+	return current
+}
+
+func (c *Cluster) describe(request *http.Request, result *ready) error {
 	response, err := c.client.Do(request)
 	if failure := (*url.Error)(nil); errors.As(err, &failure) {
 		return fmt.Errorf("no control port responds: %w", failure.Err)
@@ -70,10 +83,10 @@ func (c *Cluster) describe(request *http.Request) error {
 		return err
 	}
 	defer response.Body.Close()
-	err = json.NewDecoder(response.Body).Decode(&c.ready)
-	if c.ready.Error != "" && response.StatusCode != http.StatusNotFound {
-		return &ControlError{Status: response.StatusCode, Message: c.ready.Error}
-	} else if err != nil || c.ready.BootstrapServers == "" {
+	err = json.NewDecoder(response.Body).Decode(result)
+	if result.Error != "" && response.StatusCode != http.StatusNotFound {
+		return &ControlError{Status: response.StatusCode, Message: result.Error}
+	} else if err != nil || result.BootstrapServers == "" {
 		return errors.New("it is not a control port, or its klamm is older than this package")
 	}
 	return nil

@@ -57,12 +57,13 @@ type Cluster struct {
 // ready is the line that "klamm embed" prints.
 type ready struct {
 	Services
-	BootstrapServers string            `json:"bootstrap_servers"`
-	ClusterID        string            `json:"cluster_id"`
-	ClientConfig     map[string]string `json:"client_config"`
-	Nodes            []Node
-	Control          string
-	Error, Reason    string
+	BootstrapServers  string            `json:"bootstrap_servers"`
+	ClusterID         string            `json:"cluster_id"`
+	ClientConfig      map[string]string `json:"client_config"`
+	Nodes             []Node
+	AvailableRegistry string `json:"available_registry"` // only while the first broker has a failure
+	Control           string
+	Error, Reason     string
 }
 
 // Services has the URLs of the services that are switched on: one for each broker, separated by commas.

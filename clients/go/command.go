@@ -1,13 +1,16 @@
 package klamm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -60,20 +63,10 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 	if command.StopStatus != nil && runtime.GOOS == "windows" {
 		c.warn("StopStatus is not checked on Windows, where Stop kills the command")
 	}
-	servers := c.addresses().BootstrapServers
-	fill := strings.NewReplacer("{bootstrap_servers}", servers).Replace
-	var words []string
-	for _, word := range command.Args {
-		words = append(words, fill(word))
-	}
-	variables := []string{"KAFKA_BOOTSTRAP_SERVERS=" + servers, "SPRING_KAFKA_BOOTSTRAP_SERVERS=" + servers, "KLAMM_BOOTSTRAP_SERVER=" + servers}
-	if registry, _, _ := strings.Cut(c.ready.Registry, ","); registry != "" {
-		variables = append(variables, "SCHEMA_REGISTRY_URL="+registry, "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL="+registry)
-	}
-	for name, value := range command.Env {
-		variables = append(variables, name+"="+fill(value))
-	}
+	command.Args, command.Env = slices.Clone(command.Args), maps.Clone(command.Env)
+	words, _ := command.with(c.addresses())
 	a := c.newApplication(commandName(words), func(l *launch) (func() error, error) {
+		words, variables := command.with(l.addresses)
 		cmd := exec.Command(words[0], words[1:]...)
 		cmd.Dir = command.Dir
 		cmd.Env = append(append([]string{"PYTHONUNBUFFERED=1"}, cmd.Environ()...), variables...) // the last one counts
@@ -84,10 +77,28 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 		l.process, l.interrupt = p, p.terminate
 		return func() error { return p.await(l, c, command.StopStatus) }, nil
 	})
+	a.isCommand = true
 	if err := a.start(); err != nil {
 		return nil, err
 	}
 	return a, nil
+}
+
+// with returns the words and the variables of a command for a cluster's addresses.
+func (command Command) with(addresses ready) (words, variables []string) {
+	servers := addresses.BootstrapServers
+	fill := strings.NewReplacer("{bootstrap_servers}", servers).Replace
+	for _, word := range command.Args {
+		words = append(words, fill(word))
+	}
+	variables = []string{"KAFKA_BOOTSTRAP_SERVERS=" + servers, "SPRING_KAFKA_BOOTSTRAP_SERVERS=" + servers, "KLAMM_BOOTSTRAP_SERVER=" + servers}
+	if registry, _, _ := strings.Cut(cmp.Or(addresses.AvailableRegistry, addresses.Registry), ","); registry != "" {
+		variables = append(variables, "SCHEMA_REGISTRY_URL="+registry, "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL="+registry)
+	}
+	for name, value := range command.Env {
+		variables = append(variables, name+"="+fill(value))
+	}
+	return words, variables
 }
 
 // commandName returns the beginning of a command line for errors and the report.

@@ -2,6 +2,7 @@ package klamm_test
 
 import (
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,4 +29,17 @@ func TestTheAddressesFollowARelocation(t *testing.T) {
 	equal(t, []any{after == before, c.Nodes()[0].Address, c.ClientConfig()["bootstrap.servers"]}, []any{false, after, after})
 	ok(must(net.Dial("tcp", after)).Close())
 	equal(t, status(c.SeekWith(ctx, "workers", "jobs", klamm.AllPartitions, klamm.Earliest, klamm.SeekOptions{Type: klamm.ClassicGroup})), 409)
+}
+
+func TestEachStartOfACommandGetsAddressesThatWork(t *testing.T) {
+	t.Parallel()
+	c, ctx := klamm.Start(t, klamm.Options{Brokers: 2, Registry: klamm.FreePort}), within(t, 5*time.Minute)
+	application := must(c.RunCommand(shell("echo {bootstrap_servers} $KAFKA_BOOTSTRAP_SERVERS $SCHEMA_REGISTRY_URL")))
+	ok(application.Wait(ctx))
+	ok(c.Control(ctx, "node", klamm.Args{"id": 2, "do": "relocate"}, nil))
+	must(c.PauseNodeWith(ctx, 1, klamm.FailureOptions{NoFailover: true}))
+	ok(application.Restart(ctx))
+	ok(application.Wait(ctx))
+	servers, registries := strings.Join(c.BootstrapServers(), ","), must(klamm.Connect(ctx, c.ControlURL())).Services().Registry
+	equal(t, strings.Fields(application.Output()), []string{servers, servers, strings.Split(registries, ",")[1]})
 }

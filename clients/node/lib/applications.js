@@ -3,7 +3,7 @@
 "use strict";
 
 const path = require("node:path");
-const { ControlError } = require("./control-port.js");
+const { ControlError, describe } = require("./control-port.js");
 const { ApplicationError, CommandLaunch, FunctionLaunch } = require("./launches.js");
 const { now, resolvesWithin, timeoutMs } = require("./time.js");
 const { warn, warnAndThrow } = require("./warnings.js");
@@ -333,23 +333,30 @@ function ofFunction(main, options) {
   return { name: main.name, launch: () => new FunctionLaunch(main) };
 }
 
-function ofCommand(command, options, { bootstrapServers, registry }, supervisor) {
+function ofCommand(command, options, cluster, supervisor) {
   if (!Array.isArray(command) || command.length === 0) {
     throw new TypeError('run needs a function that it can call, or a command as an array such as ["node", "billing.js"]');
   }
   const { env: own = {}, cwd, stopStatus, ...others } = options ?? {};
   for (const key of Object.keys(others)) throw new TypeError(`run has no option ${key}; it takes env, cwd and stopStatus`);
   if (stopStatus !== undefined && !Number.isInteger(stopStatus)) throw new TypeError(`stopStatus must be a whole number, not ${stopStatus}`);
-  const filled = (word) => String(word).replaceAll("{bootstrap_servers}", bootstrapServers);
-  const words = command.map(filled);
-  const env = { PYTHONUNBUFFERED: "1", ...process.env };
-  for (const name of ADDRESS_VARIABLES) env[name] = bootstrapServers;
-  for (const name of registry ? REGISTRY_VARIABLES : []) env[name] = registry.split(",")[0];
-  for (const [name, value] of Object.entries(own)) env[name] = value === undefined ? value : filled(value);
+  const [texts, variables, inherited] = [command.map(String), Object.entries(own), { PYTHONUNBUFFERED: "1", ...process.env }];
+  const filled = (word, servers) => String(word).replaceAll("{bootstrap_servers}", servers);
+  const launch = async () => {
+    const current = await describe(cluster.controlUrl).catch(() => ({})); // a failure can change the addresses
+    const servers = current.bootstrap_servers ?? cluster.bootstrapServers;
+    const registry = current.available_registry ?? current.registry ?? cluster.registry;
+    const env = { ...inherited };
+    for (const name of ADDRESS_VARIABLES) env[name] = servers;
+    for (const name of registry ? REGISTRY_VARIABLES : []) env[name] = registry.split(",")[0];
+    for (const [name, value] of variables) env[name] = value === undefined ? value : filled(value, servers);
+    return CommandLaunch.start(texts.map((text) => filled(text, servers)), { env, cwd, stopStatus }, (output) => supervisor.redact(output));
+  };
+  const words = texts.map((text) => filled(text, cluster.bootstrapServers));
   const whole = [path.basename(words[0]), ...withoutSecrets(words.slice(1))].join(" ");
   const start = whole.split("\n")[0].slice(0, NAME_MAX);
   const shown = start === whole ? whole : `${start}...`;
-  return { name: `\`${shown}\``, launch: () => CommandLaunch.start(words, { env, cwd, stopStatus }, (output) => supervisor.redact(output)) };
+  return { name: `\`${shown}\``, launch };
 }
 
 /** Hides the values in arguments such as `--password x` and `-Dsasl.password=x`. */

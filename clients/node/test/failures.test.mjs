@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import net from "node:net";
 import { test } from "node:test";
-import { start } from "klamm";
+import { attach, start } from "klamm";
 import { watcherOf } from "../lib/watcher.js";
 
 const slow = { timeout: 60_000 };
@@ -34,4 +34,20 @@ test("the addresses follow a relocation", async (t) => {
   await once(socket, "connect");
   socket.destroy();
   await assert.rejects(cluster.seek("workers", { topic: "jobs", to: "earliest", type: "classic", ...slow }), { status: 409 });
+});
+
+test("each start of a command gets addresses that work", async (t) => {
+  const cluster = await start({ brokers: 2, registry: true, startTimeout: 300_000 });
+  t.after(() => cluster.stop());
+  const script = 'console.log("{bootstrap_servers}", process.env.KAFKA_BOOTSTRAP_SERVERS, process.env.SCHEMA_REGISTRY_URL)';
+  const application = await cluster.run([process.execPath, "-e", script]);
+  await application.wait(slow);
+  await cluster.node(2, "relocate", slow);
+  await cluster.node(1, "pause", { failover: false, ...slow });
+  await application.restart(slow);
+  await application.wait(slow);
+  const attached = await attach(cluster.controlUrl);
+  const { bootstrapServers, registry } = attached;
+  await attached.stop();
+  assert.equal(application.output.trim(), `${bootstrapServers} ${bootstrapServers} ${registry.split(",")[1]}`);
 });

@@ -28,7 +28,8 @@ final class Attachment implements Host {
         ready = Json.with(describe(URI.create(url + "/cluster")), "control", url);
     }
 
-    private static Map<String, Object> describe(URI url) {
+    /** Returns what GET /cluster responds. Throws KlammException. */
+    static Map<String, Object> describe(URI url) {
         String failure = "cannot attach to " + url.getAuthority() + ": ";
         int status;
         String body;

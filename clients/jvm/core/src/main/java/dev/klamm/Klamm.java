@@ -227,9 +227,20 @@ public class Klamm extends Controls implements AutoCloseable {
      * @throws ApplicationException if the command cannot be started
      */
     public Application run(Command command) {
-        String registry = ready().get(Service.REGISTRY.key()) == null ? null : url(Service.REGISTRY);
-        Command completed = command.forCluster(bootstrapServers(), registry);
-        return startApplication("`" + completed + "`", () -> new CommandLaunch(completed, supervisor));
+        return startApplication("`" + command.forCluster(bootstrapServers(), null) + "`",
+                () -> new CommandLaunch(withCurrentAddresses(command), supervisor));
+    }
+
+    /** Asks the cluster for its addresses, which a failure can change. If it cannot tell, the known ones apply. */
+    private Command withCurrentAddresses(Command command) {
+        Map<String, Object> current = description;
+        try {
+            current = Attachment.describe(URI.create(Json.string(current, "control") + "/cluster"));
+        } catch (KlammException unavailable) {
+            // The test may have killed the cluster on purpose.
+        }
+        String urls = (String) current.getOrDefault("available_registry", current.get(Service.REGISTRY.key()));
+        return command.forCluster(Json.string(current, "bootstrap_servers"), urls == null ? null : urls.split(",")[0]);
     }
 
     private Application startApplication(String name, Supplier<Launch> newLaunch) {

@@ -4,6 +4,8 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import dev.klamm.Application;
+import dev.klamm.Command;
 import dev.klamm.ControlException;
 import dev.klamm.Controls;
 import dev.klamm.Controls.GroupType;
@@ -11,6 +13,7 @@ import dev.klamm.Controls.NodeAction;
 import dev.klamm.Klamm;
 import dev.klamm.Options;
 import dev.klamm.Position;
+import dev.klamm.Service;
 import java.io.IOException;
 import java.net.Socket;
 import java.time.Duration;
@@ -19,6 +22,8 @@ import java.util.Map;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.DisabledOnOs;
+import org.junit.jupiter.api.condition.OS;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.extension.RegisterExtension;
 
@@ -62,6 +67,23 @@ class FailuresTest {
             new Socket(after.split(":")[0], Integer.parseInt(after.split(":")[1])).close();
             assertEquals(409, assertThrows(ControlException.class,
                     () -> own.seek("workers", "jobs", Position.EARLIEST, GroupType.CLASSIC)).status());
+        }
+    }
+
+    @Test
+    @DisabledOnOs(OS.WINDOWS)
+    void eachStartOfACommandGetsAddressesThatWork() {
+        try (Klamm own = Klamm.start(new Options().brokers(2).service(Service.REGISTRY))) {
+            Application application = own.run(
+                    Command.of("sh", "-c", "echo {bootstrap_servers} $KAFKA_BOOTSTRAP_SERVERS $SCHEMA_REGISTRY_URL"));
+            application.waitFor(PATIENT);
+            own.within(PATIENT).node(2, NodeAction.RELOCATE);
+            own.within(PATIENT).node(1, NodeAction.PAUSE, false);
+            application.restart();
+            application.waitFor(PATIENT);
+            List<String> words = List.of(application.output().strip().split(" "));
+            assertEquals(List.of(own.bootstrapServers(), own.bootstrapServers()), words.subList(0, 2));
+            assertNotEquals(own.url(Service.REGISTRY), words.get(2));
         }
     }
 }
