@@ -107,6 +107,10 @@ func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time
 		}
 	})()
 	body, warnings, err := c.post(longer, name, all)
+	if hasStatus(err, http.StatusBadRequest) && strings.Contains(err.Error(), "has no argument 'types'") {
+		delete(all, "types") // klamm 0.5 lacks it
+		body, warnings, err = c.post(longer, name, all)
+	}
 	if failure := (*url.Error)(nil); errors.As(err, &failure) {
 		return nil, fmt.Errorf("klamm: %s got no response: %w", name, failure.Err) // the URL has a secret
 	} else if err != nil {

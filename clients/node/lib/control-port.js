@@ -21,6 +21,8 @@ async function post(url, name, body, signal) {
   const target = new URL(`${url}/control/${encodeURIComponent(name)}`);
   const { status, result, warnings, cause } = await exchange("POST", target, toJson(body), limitMs(body), signal);
   if (result === undefined) throw new Error(`${name} failed: klamm does not respond (${cause})`);
+  const lacksTypes = status === 400 && body.types && /has no argument 'types'/.test(result.error); // as in klamm 0.5
+  if (lacksTypes) return post(url, name, { ...body, types: undefined }, signal);
   if (status !== 200) throw new ControlError(result.error, status, result.saw);
   return { result, warnings };
 }

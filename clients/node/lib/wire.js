@@ -44,7 +44,7 @@ function typesOf(given) {
   if (!records.some((record) => record.where ?? record.key_schema ?? record.value_schema)) return undefined;
   JSON.stringify(records.map(({ key, value, values, where }) => [key, value, values, where]), function collect(key, value) {
     const original = this[key];
-    if (types.isDate(original)) times.add(value);
+    if (types.isDate(original) && typeof value === "string") times.add(value);
     if (!types.isUint8Array(original)) return markBigInt(key, value);
     bytes.add(Buffer.from(original).toString("base64"));
     return null;

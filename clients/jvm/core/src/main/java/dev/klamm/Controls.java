@@ -642,6 +642,10 @@ public abstract class Controls {
             applied(name, arguments, result);
             return result;
         } catch (ControlException error) {
+            Map<String, Object> untyped = new LinkedHashMap<>(arguments);
+            if (untyped.remove("types") != null && ("" + error.getMessage()).contains("has no argument 'types'")) {
+                return send(name, untyped, onWarning); // klamm 0.5 lacks it
+            }
             if (error.status() == HttpURLConnection.HTTP_CLIENT_TIMEOUT) {
                 applied(name, arguments, null);
             }
