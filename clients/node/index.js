@@ -88,7 +88,7 @@ class Cluster {
 
   #idOf(handle) {
     if (OWNERS.has(handle) && OWNERS.get(handle) !== this.clusterId) {
-      throw new TypeError(`the fault or snapshot ${handle.id} belongs to another cluster: use it with the cluster that has made it`);
+      warn(`klamm: the fault or snapshot ${handle.id} belongs to another cluster: use it with the cluster that has made it`);
     }
     return handle?.id ?? handle;
   }

@@ -94,15 +94,15 @@ test("a share group has settlements", async () => {
   assert.deepEqual(await cluster.settlements("workers", { topic: "dead" }), none);
 });
 
-test("an object of another cluster is refused", async (t) => {
+test("an object of another cluster gets a warning", async (t) => {
   const [other, attached] = [await start(), await attach(cluster.controlUrl)];
   t.after(() => Promise.all([other.stop(), attached.stop()]));
   const [fault, snapshot] = [await cluster.fault("count", { optional: true }), await cluster.snapshot(slow)];
   await Promise.all([other.fault("count", { optional: true }), other.snapshot(slow)]);
-  for (const use of [() => other.clear(fault), () => other.wait({ fault, hits: 0 }), () => other.restore(snapshot)]) {
-    await assert.rejects(use, /belongs to another cluster/);
+  for (const use of [() => other.wait({ fault, hits: 0 }), () => other.clear(fault), () => other.restore(snapshot)]) {
+    assert.match(await warningsOf(t, use), /belongs to another cluster/);
   }
-  await attached.clear(fault);
+  assert.equal(await warningsOf(t, () => attached.clear(fault)), "");
 });
 
 test("a timeout names an application that has ended, until the test stops it", async () => {
