@@ -37,7 +37,10 @@ class JacksonTest {
     @RegisterExtension
     static KlammExtension klamm = new KlammExtension(new Options().service(Service.REGISTRY).seedData(Map.of("schemas",
             List.of(Map.of("subject", "files-value", "schema", Map.of("type", "record", "name", "File", "fields",
-                    List.of(Map.of("name", "data", "type", List.of("null", "bytes")))))))));
+                    List.of(Map.of("name", "data", "type", List.of("null", "bytes"))))),
+                    Map.of("subject", "instants-value", "schema", Map.of("type", "record", "name", "Event", "fields",
+                            List.of(Map.of("name", "at", "type",
+                                    Map.of("type", "long", "logicalType", "timestamp-millis")))))))));
 
     public record Pay(@JsonProperty("order_id") String orderId) {
     }
@@ -147,6 +150,12 @@ class JacksonTest {
         RecordQuery times = RecordQuery.of("times").count(0);
         assertEquals(1, klamm.records(times.where(Map.of("value", Map.of("at", NOON)))).size());
         assertEquals(0, klamm.records(times.where(Map.of("value", Map.of("at", NOON.toString())))).size());
+    }
+
+    @Test
+    void aTimeIsCutOffForAnAvroField() {
+        klamm.produce(Batch.to("instants").value(Map.of("at", NOON.plusNanos(3_999_999))).valueSchema("latest"));
+        assertEquals(Map.of("at", "2026-03-04T12:00:00.003Z"), klamm.decodedRecords("instants").get(0).get("value"));
     }
 
     @Test
