@@ -13,11 +13,11 @@ const RUNNERS = {
   Jest: [["node_modules/jest/bin/jest.js", "--config", JSON.stringify(jest)], /5 failed, 4 passed/, /● .*good:/],
   Vitest: [["node_modules/vitest/vitest.mjs", "run", "--dir=test/test-end", "--testTimeout=240000", "--hookTimeout=240000"], /5 failed \| 4 passed/, /FAIL .*good:/],
 };
-const cluster = await start({ topics: ["dead"], groups: ["workers:share"], startTimeout: 300_000 });
+const cluster = await start({ topics: ["dead", "other"], groups: ["workers:share"], startTimeout: 300_000 });
 after(() => cluster.stop());
 
 function run(args, option = "1") {
-  const env = { ...process.env, NODE_TEST_CONTEXT: undefined, FORCE_COLOR: undefined, NO_COLOR: "1", KLAMM_FAIL_ON_WARNINGS: option };
+  const env = { ...process.env, NODE_TEST_CONTEXT: undefined, FORCE_COLOR: undefined, NO_COLOR: "1", KLAMM_FAIL_ON_WARNINGS: option, KLAMM_CONTROL: cluster.controlUrl };
   const { status, stdout, stderr } = spawnSync(process.execPath, args, { cwd: new URL("..", import.meta.url), env, timeout: 300_000 });
   return { status, output: `${stdout}${stderr}` };
 }
@@ -49,6 +49,7 @@ test("without an integration, a warning fails stop() or the process", () => {
 
 test("stop() repeats the checks outside a test", async (t) => {
   const attached = await attach(cluster.controlUrl);
+  await attached.reset(slow); // the runners' cases have written to the topic
   await attached.wait({ topic: "dead", maxRecords: 0, ...slow });
   await writeLate(cluster, "dead");
   assert.match(await warningsOf(t, () => attached.stop()), /dead/);

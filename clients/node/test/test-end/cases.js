@@ -1,16 +1,16 @@
-// A user's tests, which run with KLAMM_FAIL_ON_WARNINGS=1. Those whose name begins with "bad" must fail.
+// A user's tests, which run with KLAMM_FAIL_ON_WARNINGS=1 on a running cluster. Those whose name begins with "bad" must fail.
 "use strict";
 
 const assert = require("node:assert/strict");
 const writeLate = require("./write-late.js");
 
-module.exports = ({ describe, test, before, after, start }) => {
+module.exports = ({ describe, test, before, after, attach }) => {
   const slow = { timeout: 60_000 };
   let cluster;
 
   describe("all", () => {
     before(async () => {
-      cluster = await start({ topics: ["dead", "other"], startTimeout: 300_000 });
+      cluster = await attach();
     });
     after(() => cluster.stop());
 

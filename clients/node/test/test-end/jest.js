@@ -1,6 +1,6 @@
 /* global afterAll, beforeAll, describe, test */
 "use strict";
 
-const { start } = require("klamm");
+const { attach } = require("klamm");
 
-require("./cases.js")({ describe, test, before: beforeAll, after: afterAll, start });
+require("./cases.js")({ describe, test, before: beforeAll, after: afterAll, attach });

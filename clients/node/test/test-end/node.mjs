@@ -1,6 +1,6 @@
 import { after, before, describe, test } from "node:test";
-import { start } from "klamm";
+import { attach } from "klamm";
 import "klamm/node-test";
 import cases from "./cases.js";
 
-cases({ describe, test, before, after, start });
+cases({ describe, test, before, after, attach });
