@@ -83,8 +83,10 @@ class LostValuesTest {
     }
 
     private static String timeout() {
-        return List.of(assertThrows(ControlException.class, () -> klamm.within(Duration.ofMillis(50))
-                .records(RecordQuery.of("absent"), record -> true)).getSuppressed()).toString();
+        ControlException timeout = assertThrows(ControlException.class, () -> klamm.within(Duration.ofMillis(50))
+                .records(RecordQuery.of("absent"), record -> true));
+        // On a busy machine, the cluster's own timeout comes first, and has the note in its message.
+        return timeout.getMessage() + List.of(timeout.getSuppressed());
     }
 
     @Test
