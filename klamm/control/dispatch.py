@@ -84,7 +84,7 @@ async def run_control(
         if error.status == TIMED_OUT and name in ("wait", "records") and timeout_s:
             await _remember_failure(cluster, began_ms)
         raise
-    cluster.singleton(Ledger).add_control(name, checked, result)
+    cluster.singleton(Ledger).add_control(name, checked, result, began_ms)
     if name == "wait":
         add_control(cluster, name, given)
     elif name in ("reset", "restore"):  # the next test begins

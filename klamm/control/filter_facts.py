@@ -109,6 +109,10 @@ class Term:
         if not isinstance(name, str) or len(name) > _NAME_MAX:
             return
         for other in islice(content, _NEIGHBOURS_MAX):
+            nested = _follow(content[other], self.path[depth:])
+            if nested.depth == len(rest) + 1 and self._is_meant(name, nested.content, is_typo=False):
+                self.near_names[depth] = f"{other}.{name}"  # the filter has left out a level, such as "payload"
+                return
             if len(other) > _NAME_MAX or not any(likeness := _likeness(name, other)):
                 continue
             there = _follow(content[other], rest)
@@ -200,6 +204,8 @@ def _means_the_same(stored: Any, wanted: Any) -> bool:
 
 def _is_same_text(stored: str, wanted: str) -> bool:
     if stored == f'"{wanted}"':  # a JSON serializer has written a header, or has run twice
+        return True
+    if stored.lower() == wanted.lower():  # such as an enum's name for its value
         return True
     if _UUID.fullmatch(wanted):
         return stored.lower().replace("-", "") == wanted.lower().replace("-", "")

@@ -23,6 +23,7 @@ EARLY = "returned too early"
 @pytest.fixture(scope="module")
 def shared():
     with Cluster(topics=["orders", "orders-dlq:2"], control=True) as cluster:
+        cluster.empty = cluster.snapshot()
         yield cluster
 
 
@@ -30,7 +31,7 @@ def shared():
 def cluster(shared):
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", KlammWarning)
-        shared.reset()
+        shared.restore(shared.empty)  # a reset would keep the previous test's checks
     return shared
 
 
@@ -156,6 +157,42 @@ def test_a_record_that_arrives_after_the_end_of_the_test(cluster):
     deliver(cluster)
     with pytest.warns(KlammWarning, match="an earlier test's check that topic orders-dlq has no record"):
         cluster.reset()
+
+
+@pytest.mark.parametrize("is_of_earlier_test", [True, False])
+def test_a_record_that_arrives_after_the_reset(is_of_earlier_test):
+    with Cluster(topics=["orders", "orders-dlq"]) as cluster:
+        began_ms = cluster.produce("orders", "tea")["records"][0]["timestamp"]
+        cluster.wait(topic="orders-dlq", max_records=0, during="20ms")
+        cluster.reset()
+        cluster.produce("orders", "milk")
+        with producer_of(cluster) as producer:
+            producer.produce("orders-dlq", "tea", timestamp=began_ms + 5 if is_of_earlier_test else began_ms - 60_000)
+        with shown() as texts:
+            cluster.recheck()
+    assert ["arrived after the reset" in text for text in texts] == [True] * is_of_earlier_test
+
+
+def test_output_that_inherits_the_old_timestamp_of_new_input(cluster):
+    cluster.wait(topic="orders-dlq", max_records=0)
+    deliver(cluster, "orders")
+    with member(cluster, topic="orders") as application:
+        wait_until(lambda: application.values)
+    deliver(cluster)
+    assert cluster.recheck()["too_early"] == 0
+
+
+@pytest.mark.parametrize("twin", ["automatic", "created", "read"])
+def test_dead_letters_in_a_twin_of_a_declared_topic(cluster, twin):
+    if twin == "created":
+        cluster.create_topic("orders.DLT")
+    cluster.wait(topic="orders-dlq", max_records=0)
+    produce(cluster, "orders.DLT", "tea")
+    if twin == "read":
+        cluster.records("orders.DLT")
+    with shown() as texts:
+        cluster.recheck()
+    assert ["a client has created orders.DLT" in text for text in texts] == [True] * (twin == "automatic")
 
 
 def test_a_lookup_of_another_record_hides_nothing(cluster):

@@ -543,3 +543,11 @@ def test_a_consumer_that_commits_while_it_dies(clusters):
         wait_until(lambda: consumer.poll(0.01))
     cause = only_cause(cluster, topic="invoices")
     assert cause.startswith("No client has sent a record to any topic. The last member of group g left")
+
+
+def test_after_a_reset_the_report_does_not_say_that_no_client_has_ever_come():
+    with Cluster(topics=["orders"]) as cluster:
+        cluster.reset()
+        with pytest.raises(TimeoutError):
+            cluster.wait(topic="orders", timeout=0.01)
+        assert "has sent a request to this cluster since the last reset" in cluster.report()["causes"][0]

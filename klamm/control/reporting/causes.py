@@ -102,7 +102,13 @@ class Diagnosis:
             steps = MissingSteps(self._traffic, self._overview, self._entries, events)
             step = await steps.first(self._awaited_topics, self._awaited_groups)
         else:
-            step = no_client(self._overview, self._entries, self._awaited_groups, has_http=has_http)
+            step = no_client(
+                self._overview,
+                self._entries,
+                self._awaited_groups,
+                has_http=has_http,
+                was_reset=self._traffic.follows_reset,
+            )
         if step and self._overview.stopped:  # it may be the only one that the client knows
             step += f" Node {listed(map(str, self._overview.stopped))} is not running."
         self.causes += [*self._errors.unexplained(least=1), *filter(None, [step])]

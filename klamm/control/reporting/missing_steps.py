@@ -23,9 +23,12 @@ if TYPE_CHECKING:
 _REBALANCING: Final = ("PreparingRebalance", "CompletingRebalance")
 
 
-def no_client(overview: Overview, entries: Sequence[Entry], group_ids: Sequence[str], *, has_http: bool) -> str:
+def no_client(
+    overview: Overview, entries: Sequence[Entry], group_ids: Sequence[str], *, has_http: bool, was_reset: bool
+) -> str:
     """Describe a failed wait before the first Kafka request. A missing topic comes first: a test may need no client."""
-    seen = "No client has sent a request to this cluster."
+    since = " since the last reset" if was_reset else ""
+    seen = f"No client has sent a request to this cluster{since}."
     if has_http:
         seen = "Clients have used this cluster's HTTP services, but none has sent a Kafka request."
     advice = "klamm cannot see why: check the application's output, and the address that it uses."

@@ -14,9 +14,8 @@ from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
 from klamm.control.requests.collecting import Collector
 from klamm.control.rollback.baseline import Baseline
-from klamm.control.rollback.former_topics import automatic_topics
 from klamm.control.topic_data.positions import group_offsets
-from klamm.control.topic_data.topics import CreatedTopics
+from klamm.control.topic_data.topics import CreatedTopics, automatic_topics
 from klamm.control.tracking.ledger import Ledger
 from klamm.control.tracking.timeline import Timeline
 from klamm.control.waiting.counting import count_records

@@ -6,6 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.requests.listing import request_facts
+from klamm.control.tracking.timeline import Timeline
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -25,6 +26,11 @@ class Traffic:
         self._by_api: dict[str, list[Request]] = {}
         self.has_dropped = False
         """Whether the log has evicted requests of an API that was read, so that a missing request proves nothing."""
+
+    @property
+    def follows_reset(self) -> bool:
+        """Whether a reset has cleared the request log, so that clients may have sent requests before."""
+        return self._call.cluster.singleton(Timeline).reset_ms > 0
 
     def from_beginning(self) -> Traffic:
         """Return the traffic that also has the logged requests before `since_ms`."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.requests.listing import request_facts
+from klamm.control.tracking.ledger import Ledger
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -42,11 +43,12 @@ async def logged(call: ControlCall, apis: str, since_ms: float = 0, *, skips_rep
 async def deliveries_since(call: ControlCall, since_ms: float = 0) -> list[Delivery]:
     """Return the deliveries of the fetches that have arrived since a time. Raises ControlError like `logged`."""
     fetches = await logged(call, "Fetch|ShareFetch", since_ms, skips_repeats=True)
+    reset_ms = call.cluster.singleton(Ledger).reset_ms  # a restore does not clear the log
     return [
         Delivery(request, (row.topic, row.partition), row.log_end)
         for request in fetches
         for row in request.content.fetches
-        if row.has_records
+        if row.has_records and (request.response_time or 0) >= reset_ms
     ]
 
 

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import contextlib
 from typing import TYPE_CHECKING, Final
 
 from klamm.client import topics
-from klamm.control.errors import NotYet
 from klamm.control.seed import NewTopic
-from klamm.control.topic_data.topics import is_automatic
-from klamm.kproto.errors import KafkaError
+from klamm.control.topic_data.topics import automatic_topics
 from klamm.kproto.uuids import uuid_text
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.metadata.image.image import TOPIC_RESOURCE
@@ -20,9 +17,7 @@ if TYPE_CHECKING:
 
     from klamm.client.operation import Operation
     from klamm.control.call import ControlCall
-    from klamm.control.node_context import NodeContext
     from klamm.metadata.image.image import MetadataImage
-    from klamm.runtime.steps import Work
 
     Definitions = Mapping[str, NewTopic]
     """Topics by the text of their id."""
@@ -92,13 +87,3 @@ def describe_definitions(names: Collection[str] | None = None) -> Operation[Defi
 
 
 # -- inside a broker --
-
-
-def automatic_topics(context: NodeContext, names: list[str]) -> Work[list[str]]:
-    """Return the topics in `names` that this broker has created automatically."""
-    automatic = []
-    for name in names:
-        with contextlib.suppress(NotYet, KafkaError):  # this broker does not know the topic yet
-            if (yield from is_automatic(context, name)):
-                automatic.append(name)
-    return automatic

@@ -14,9 +14,10 @@ from klamm.control.catching_up import scopes
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.topic_data.records import records_after
+from klamm.control.topic_data.topics import automatic_topics
 from klamm.control.tracking.ledger import Ledger
 from klamm.control.waiting.partitions import partitions_anywhere
-from klamm.control.waiting.record_counts import hint_at_other_topic
+from klamm.control.waiting.record_counts import filled_twins, hint_at_other_topic
 from klamm.kproto.errors import KafkaError
 from klamm.system.humanize import counted
 
@@ -33,6 +34,7 @@ _LAST_STEP_S: Final = 1
 _KEPT_MS: Final = 10_000
 """How long a check is repeated at the end of later tests too. An application that several tests share is not stopped,
 so its queue is delivered in its own time."""
+_COMPARED_MAX: Final = 1000
 _LONG_POLL_MAX_MS: Final = 10_000
 """How long before a check a fetch may have arrived that returns a later record. Clients wait 500 ms by default."""
 
@@ -64,40 +66,74 @@ async def recheck_before_reset(call: ControlCall) -> None:
 
 
 async def _repeat(call: ControlCall, check: AbsenceCheck) -> None:
-    if not check.topic_id and not await partitions_anywhere(call, [check.topic]):
+    is_before_reset = check.test_began_ms is None
+    if is_before_reset and not check.topic_id and not await partitions_anywhere(call, [check.topic]):
         await hint_at_other_topic(call, check.topic)
         return
     if not call.cluster.unavailable_ids:  # catching up could wait for an election, and the test is over
         await catch_up(call, scopes.of_topic(check.topic, check.partition))
     arrived = await call.run_on_any_broker(records_after, check)
-    ledger = call.cluster.singleton(Ledger)
-    # A test that reads a later record expects more records, for example because it was only polling.
-    if not (missed := missed_records(check, arrived)) or any(map(ledger.has_returned, arrived)):
-        return
-    from klamm.control.requests.deliveries import deliveries_since
-
-    deliveries = await deliveries_since(call, check.time_ms - _LONG_POLL_MAX_MS)
-    firsts = {(record.topic, record.partition): record.offset for record in reversed(arrived)}
-    if not any(each.may_include(*first) for first in firsts.items() for each in deliveries):
-        call.hints.append(_explanation(check, missed))
+    if missed := missed_records(check, arrived):
+        if not is_before_reset or not await _are_expected(call, check, arrived):
+            call.hints.append(_explanation(check, missed))
+    elif is_before_reset and not arrived and not any(check.positions.values()):
+        await _hint_at_automatic_twin(call, check.topic)
 
 
 def missed_records(check: AbsenceCheck, arrived: Sequence[results.Record]) -> list[results.Record]:
     """Return the records that would have failed a check if it had waited for them, among those that came after it."""
     # A newer record may answer something that the test did afterwards, such as an HTTP request.
     missed = [record for record in arrived if record.timestamp < check.time_ms]
+    if check.test_began_ms is not None:  # the next test may use old event times
+        missed = [record for record in missed if record.timestamp >= check.test_began_ms]
     return missed if check.found + len(missed) > check.most else []
+
+
+async def _are_expected(call: ControlCall, check: AbsenceCheck, arrived: Sequence[results.Record]) -> bool:
+    """Return whether the test seems to expect the records that have arrived after its check.
+
+    It does if anyone has read one of them, for example because the test was only polling. It also does if a client has
+    written new input and another has fetched it, because an application can copy the timestamp of its input.
+    """
+    from klamm.control.requests.deliveries import deliveries_since, logged
+
+    if any(map(call.cluster.singleton(Ledger).has_returned, arrived)):
+        return True
+    offsets = {((record.topic, record.partition), record.offset) for record in arrived[:_COMPARED_MAX]}
+    for request in (await logged(call, "Produce", check.time_ms))[:_COMPARED_MAX]:
+        offsets.update(((row.topic, row.partition), row.offset) for row in request.content.batches if row.offset >= 0)
+    firsts = dict(sorted(offsets, reverse=True))
+    deliveries = await deliveries_since(call, check.time_ms - _LONG_POLL_MAX_MS)
+    return any(
+        each.partition in firsts and each.may_include(each.partition, firsts[each.partition]) for each in deliveries
+    )
+
+
+async def _hint_at_automatic_twin(call: ControlCall, topic: str) -> None:
+    """Give a hint if a client has filled a topic of nearly the same name, which nobody has created on purpose."""
+    if not (twins := await filled_twins(call, topic)):
+        return
+    ledger = call.cluster.singleton(Ledger)
+    known = {name for (name, _), offset in ledger.read_to.items() if offset} | {name for name, _ in ledger.inputs}
+    known.update(name for name, _, _ in ledger.matched)
+    if automatic := set[str]().union(*await call.run_on_brokers(automatic_topics, twins)) - known:
+        call.hints.append(
+            f"the test has checked the empty topic {topic}, but a client has created {min(automatic)} by writing to "
+            "it, and the test has not read that. Check the name in the test and in the application"
+        )
 
 
 def _explanation(check: AbsenceCheck, missed: Sequence[results.Record]) -> str:
     first = missed[0]
     kind = "record" if check.where is None else "matching record"
     whose = "an earlier test's" if check.is_repeated else "the"
+    when = "afterwards" if check.test_began_ms is None else "after the reset"
+    order = "" if check.where is None else "first "
     return (
         f"{check.control}: {whose} check that topic {check.topic} has {_at_most(check.most, kind)} has returned "
-        f"too early. {counted(len(missed), kind)} with an earlier timestamp arrived afterwards, and nobody has "
-        f"read {'it' if len(missed) == 1 else 'them'}; offset {first.offset} in {first.topic}-{first.partition} has "
-        f"the value {first.value!r:.100}. To fail on late records, wait with max_records and during"
+        f"too early. {counted(len(missed), kind)} with an earlier timestamp arrived {when}; offset {first.offset} in "
+        f"{first.topic}-{first.partition} has the value {first.value!r:.100}. To fail on late records, {order}hold the "
+        "topic's count with wait, max_records and during"
     )
 
 

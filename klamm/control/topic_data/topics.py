@@ -6,6 +6,7 @@ of failing because it exists.
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Mapping
 
 from klamm.client import configs, offsets, topics
@@ -217,3 +218,13 @@ def may_grow(context: NodeContext, own_nodes: list[int]) -> Work[bool]:
     """
     yield
     return not set(context.broker.metadata.log.raft.history.voters.ids) <= set(own_nodes)
+
+
+def automatic_topics(context: NodeContext, names: list[str]) -> Work[list[str]]:
+    """Return the topics in `names` that this broker has created automatically."""
+    automatic = []
+    for name in names:
+        with contextlib.suppress(NotYet, KafkaError):  # this broker does not know the topic yet
+            if (yield from is_automatic(context, name)):
+                automatic.append(name)
+    return automatic

@@ -25,7 +25,8 @@ class AbsenceCheck(NamedTuple):
     """A check that has passed because a topic had no more than `most` records, or none that match `where`.
 
     It has read the topic up to `positions`, has `found` that many records, and has returned at `time_ms`. `topic_id` is
-    empty if the topic did not exist. `is_repeated` is set once its test has ended.
+    empty if the topic did not exist. `is_repeated` is set once its test has ended. After a reset, `test_began_ms` is
+    the time at which that test began, and otherwise None.
     """
 
     control: str
@@ -38,6 +39,7 @@ class AbsenceCheck(NamedTuple):
     positions: Mapping[TopicPartition, int]
     time_ms: int = 0
     is_repeated: bool = False
+    test_began_ms: int | None = None
 
 
 class Ledger:
@@ -54,6 +56,9 @@ class Ledger:
         """The groups that are known to have received a record."""
         self.sought_groups: set[str] = set()
         """The groups that `seek` has moved."""
+        self.reset_ms = 0
+        """When the last reset or restore began, or 0."""
+        self._first_control_ms = 0
         self._checks: dict[object, AbsenceCheck] = {}
 
     def add_check(self, check: AbsenceCheck) -> None:
@@ -71,11 +76,6 @@ class Ledger:
     def has_checks(self) -> bool:
         return bool(self._checks)
 
-    def forget_checks(self, topic: str | None) -> None:
-        self.take_checks(topic)
-        if not self._checks:
-            self.matched.clear()
-
     def add_returned(
         self, topic: str, records: Sequence[Record], positions: Mapping[TopicPartition, int] | None
     ) -> None:
@@ -91,23 +91,31 @@ class Ledger:
         is_matched = (record.topic, record.partition, record.offset) in self.matched
         return is_matched or record.offset < self.read_to.get((record.topic, record.partition), 0)
 
-    def add_control(self, name: str, arguments: Mapping[str, Any], result: Any) -> None:
+    def add_control(self, name: str, arguments: Mapping[str, Any], result: Any, began_ms: int) -> None:
         """Record the effect of a control that has succeeded."""
+        self._first_control_ms = self._first_control_ms or began_ms
         if name in ("produce", "end_transaction", "seek"):  # the test has given the application a reason to write
-            self.forget_checks(None)
+            self.take_checks(arguments.get("topic"))
+            self._checks = {key: check for key, check in self._checks.items() if check.test_began_ms is not None}
+            self.matched.clear()
         if name == "produce" and arguments["transaction"] in (None, "committed"):
             for row in result["records"]:
                 self.inputs.setdefault((result["topic"], row["partition"]), row["offset"])
         elif name == "seek":
             self.sought_groups.add(arguments["group"])
         elif name in ("delete_topic", "delete_records"):  # the test no longer expects anyone to read these records
-            self.forget_checks(arguments["topic"])
+            self.take_checks(arguments["topic"])
             _forget_topic(self.inputs, arguments["topic"])
             _forget_topic(self.read_to, arguments["topic"])
         elif name in ("reset", "restore"):
-            for facts in self.inputs, self.read_to, self.reading_groups, self.sought_groups:
+            for facts in self.inputs, self.read_to, self.matched, self.reading_groups, self.sought_groups:
                 facts.clear()
-            self.forget_checks(None)
+            checks = self.take_checks(None)
+            if name == "reset":  # a queued record can still arrive. After a restore, old records are back anyway.
+                test_began_ms = self.reset_ms or self._first_control_ms
+                for check in checks:
+                    self.add_check(check._replace(test_began_ms=check.test_began_ms or test_began_ms))
+            self.reset_ms = began_ms
 
 
 def _forget_topic(offsets: dict[TopicPartition, int], topic: str) -> None:

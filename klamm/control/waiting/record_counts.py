@@ -75,7 +75,7 @@ async def check_max_records(
     else:
         has_doubt = await _warn_of_typo(call, topic) or await hint_at_other_topic(call, topic)
     if has_doubt:  # one warning for the topic is enough
-        call.cluster.singleton(Ledger).forget_checks(topic)
+        call.cluster.singleton(Ledger).take_checks(topic)
     else:
         check = AbsenceCheck("wait", topic, index, None, most, counted.records, counted.topic_id, counted.positions)
         keep_check(call.cluster, check)
@@ -135,17 +135,22 @@ async def _warn_of_typo(call: ControlCall, topic: str) -> bool:
 
 async def hint_at_other_topic(call: ControlCall, topic: str) -> bool:
     """Give a hint if a topic with nearly the name of a missing one has records, as "a.DLT" for "a-dlq"."""
-    others = set(await call.run_on_any_broker(topic_names)) - {topic}
-    meant = misspelling_of(topic, others)
-    similar = [name for name in sorted(others) if name == meant or are_same_dead_letters(topic, name)]
-    if not similar or not (filled := await call.run_on_any_broker(partitions_with_records, similar)):
+    if not (twins := await filled_twins(call, topic)):
         return False
-    other, _ = min(filled)
     call.hints.append(
-        f"wait: topic {topic} is empty only because it does not exist; did you mean {other}, which has records? "
+        f"wait: topic {topic} is empty only because it does not exist; did you mean {twins[0]}, which has records? "
         f"If not, create {topic}"
     )
     return True
+
+
+async def filled_twins(call: ControlCall, topic: str) -> list[str]:
+    """Return the other topics that have records, and nearly this name."""
+    others = set(await call.run_on_any_broker(topic_names)) - {topic}
+    meant = misspelling_of(topic, others)
+    similar = [name for name in others if name == meant or are_same_dead_letters(topic, name)]
+    filled = await call.run_on_any_broker(partitions_with_records, similar) if similar else {}
+    return sorted({name for name, _ in filled})
 
 
 def _count(context: NodeContext, topic: str, index: int | None, before: _Counted) -> Work[_Counted]:

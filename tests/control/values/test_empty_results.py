@@ -127,6 +127,13 @@ def test_json_as_text_finds_the_same_json(cluster, topic):
     assert hint(cluster, topic, value=b'{"a": 1, "b": 2}') == ""
 
 
+def test_a_value_in_another_letter_case_or_one_level_deeper(cluster, topic):
+    cluster.produce(topic, {"kind": "refund", "payload": {"reason": "fraud"}})
+    assert "does not match 'refund'" in hint(cluster, topic, value={"kind": "REFUND"})
+    assert "did you mean value.payload.reason" in hint(cluster, topic, value={"reason": "fraud"})
+    assert hint(cluster, topic, value={"reason": "late"}) == ""
+
+
 def test_the_survey_goes_on_only_while_a_term_is_in_doubt(cluster, topic, monkeypatch):
     monkeypatch.setattr(filter_survey, "_SAMPLE", 2)
     cluster.produce(topic, values=[{"n": 1, "total": "1.00"}] * 5 + [{"n": "2", "total": "2.00"}])

@@ -1,12 +1,13 @@
 """`produce` cuts off what an Avro field cannot hold of a time. fastavro, which Confluent's serializer uses, judges."""
 
 import io
+import warnings
 from datetime import UTC, datetime, time, timedelta, timezone
 
 import fastavro
 import pytest
 
-from klamm.testing import Cluster, ControlError
+from klamm.testing import Cluster, ControlError, KlammWarning
 from tests.schemas.converting import logical, record
 
 pytestmark = pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
@@ -52,9 +53,9 @@ def test_a_string_that_is_too_precise_is_refused_with_the_reason(cluster):
     ("branches", "stored"),
     [(["string", MILLIS], NOW.isoformat()), ([logical("int", "date"), MILLIS], NOW.replace(microsecond=999000))],
 )
-@pytest.mark.filterwarnings("ignore::klamm.testing.KlammWarning")
 def test_a_union_keeps_as_much_of_a_time_as_it_can(branches, stored):
     schema = record(f=branches)
+    warnings.simplefilter("ignore", KlammWarning)  # that a datetime becomes a string
     with Cluster(registry=True, seed={"schemas": [{"subject": "t-value", "schema": schema}]}) as cluster:
         cluster.produce("t", {"f": NOW}, value_schema="latest")
         (found,) = cluster.records("t")
