@@ -45,7 +45,8 @@ def shell(home, folder, script):
     path = [each for each in os.get_exec_path() if not USER or not Path(each).is_relative_to(Path.home())]
     # The JVM takes the home from the user database.
     env = {"HOME": str(home), "PATH": ":".join(each for each in path if ".venv" not in each), "LANG": "C.UTF-8",
-           "MAVEN_OPTS": f"-Duser.home={home} {QUICK_JVM}", "GOTOOLCHAIN": "local", "GOFLAGS": QUICK_GO}  # fmt: skip
+           "MAVEN_OPTS": f"-Duser.home={home} {QUICK_JVM}", "GOTOOLCHAIN": "local", "GOFLAGS": QUICK_GO,
+           "KLAMM_FAIL_ON_WARNINGS": "1"}  # fmt: skip
     done = subprocess.run(["bash", "-ec", f"mkdir -p {folder}; cd {folder}\n{script}"], cwd=home, env=kept | env,
                           stdin=subprocess.DEVNULL, capture_output=True, text=True, **USER)  # fmt: skip
     assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-4000:]

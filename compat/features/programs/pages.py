@@ -34,6 +34,7 @@ def blocks(page: Path, language: str) -> str:
 def run_isolated(script: str, folder: Path) -> None:
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("KAFKA_", "KLAMM_"))}
     environment |= {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "no_proxy": "*"}
+    environment["KLAMM_FAIL_ON_WARNINGS"] = "1"  # the manual's tests must not even get a hint
     command = ["unshare", "--map-root-user", "--net", "--pid", "--kill-child", "--mount-proc", "bash", "-c", script]
     subprocess.run(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, check=True, timeout=240)
 

@@ -10,10 +10,10 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final
 
+from klamm.client.offsets import LATEST, list_offsets
 from klamm.control.catching_up import scopes
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import ControlError, NotYet
-from klamm.control.topic_data.records import records_after
 from klamm.control.topic_data.topics import automatic_topics
 from klamm.control.tracking.ledger import Ledger
 from klamm.control.waiting.partitions import partitions_anywhere
@@ -22,11 +22,14 @@ from klamm.kproto.errors import KafkaError
 from klamm.system.humanize import counted
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
     from klamm.control import results
     from klamm.control.call import ControlCall
+    from klamm.control.node_context import NodeContext
     from klamm.control.tracking.ledger import AbsenceCheck
+    from klamm.kproto.request import TopicPartition
+    from klamm.runtime.steps import Work
 
 _BEFORE_RESET_S: Final = 5
 """The time for all checks before a reset. A cluster that a test has left broken must not hold up the next one."""
@@ -70,14 +73,27 @@ async def _repeat(call: ControlCall, check: AbsenceCheck) -> None:
     if is_before_reset and not check.topic_id and not await partitions_anywhere(call, [check.topic]):
         await hint_at_other_topic(call, check.topic)
         return
-    if not call.cluster.unavailable_ids:  # catching up could wait for an election, and the test is over
-        await catch_up(call, scopes.of_topic(check.topic, check.partition))
-    arrived = await call.run_on_any_broker(records_after, check)
+    is_unchanged = is_before_reset and await call.run_on_any_broker(_has_same_ends, check.positions)
+    arrived = [] if is_unchanged else await _arrived_since(call, check)
     if missed := missed_records(check, arrived):
         if not is_before_reset or not await _are_expected(call, check, arrived):
             call.hints.append(_explanation(check, missed))
     elif is_before_reset and not arrived and not any(check.positions.values()):
         await _hint_at_automatic_twin(call, check.topic)
+
+
+def _has_same_ends(context: NodeContext, positions: Mapping[TopicPartition, int]) -> Work[bool]:
+    """Return whether the leaders have appended nothing to these partitions, which is the usual and quick case."""
+    ends = yield from context.retrying_for(0).run(list_offsets(positions, LATEST, is_replicated=False))
+    return bool(positions) and all(end.offset == positions[partition] for partition, end in ends.items())
+
+
+async def _arrived_since(call: ControlCall, check: AbsenceCheck) -> list[results.Record]:
+    from klamm.control.topic_data.records import records_after
+
+    if not call.cluster.unavailable_ids:  # catching up could wait for an election, and the test is over
+        await catch_up(call, scopes.of_topic(check.topic, check.partition))
+    return await call.run_on_any_broker(records_after, check)
 
 
 def missed_records(check: AbsenceCheck, arrived: Sequence[results.Record]) -> list[results.Record]:
