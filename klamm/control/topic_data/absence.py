@@ -14,7 +14,7 @@ from klamm.client.offsets import LATEST, list_offsets
 from klamm.control.catching_up import scopes
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import ControlError, NotYet
-from klamm.control.topic_data.topics import automatic_topics
+from klamm.control.node_context import per_engine
 from klamm.control.tracking.ledger import Ledger
 from klamm.control.waiting.partitions import partitions_anywhere
 from klamm.control.waiting.record_counts import filled_twins, hint_at_other_topic
@@ -127,16 +127,20 @@ async def _are_expected(call: ControlCall, check: AbsenceCheck, arrived: Sequenc
 
 async def _hint_at_automatic_twin(call: ControlCall, topic: str) -> None:
     """Give a hint if a client has filled a topic of nearly the same name, which nobody has created on purpose."""
-    if not (twins := await filled_twins(call, topic)):
-        return
     ledger = call.cluster.singleton(Ledger)
     known = {name for (name, _), offset in ledger.read_to.items() if offset} | {name for name, _ in ledger.inputs}
     known.update(name for name, _, _ in ledger.matched)
-    if automatic := set[str]().union(*await call.run_on_brokers(automatic_topics, twins)) - known:
+    automatic = set[str]().union(*await call.run_on_brokers(_automatic_names))
+    if twins := await filled_twins(call, topic, automatic - known):
         call.hints.append(
-            f"the test has checked the empty topic {topic}, but a client has created {min(automatic)} by writing to "
-            "it, and the test has not read that. Check the name in the test and in the application"
+            f"the test has checked the empty topic {topic}, but a client has created {twins[0]} by writing to it, and "
+            "the test has not read that. Check the name in the test and in the application"
         )
+
+
+@per_engine(lambda _: set[str])  # Kafka does not tell how a topic was created
+def _automatic_names(context: NodeContext) -> set[str]:
+    return set(context.broker.topics.automatic)
 
 
 def _explanation(check: AbsenceCheck, missed: Sequence[results.Record]) -> str:

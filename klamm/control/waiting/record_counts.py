@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from klamm.client.routing import find_topic
 from klamm.control import results
@@ -135,7 +135,7 @@ async def _warn_of_typo(call: ControlCall, topic: str) -> bool:
 
 async def hint_at_other_topic(call: ControlCall, topic: str) -> bool:
     """Give a hint if a topic with nearly the name of a missing one has records, as "a.DLT" for "a-dlq"."""
-    if not (twins := await filled_twins(call, topic)):
+    if not (twins := await filled_twins(call, topic, await call.run_on_any_broker(topic_names))):
         return False
     call.hints.append(
         f"wait: topic {topic} is empty only because it does not exist; did you mean {twins[0]}, which has records? "
@@ -144,9 +144,9 @@ async def hint_at_other_topic(call: ControlCall, topic: str) -> bool:
     return True
 
 
-async def filled_twins(call: ControlCall, topic: str) -> list[str]:
-    """Return the other topics that have records, and nearly this name."""
-    others = set(await call.run_on_any_broker(topic_names)) - {topic}
+async def filled_twins(call: ControlCall, topic: str, candidates: Iterable[str]) -> list[str]:
+    """Return the `candidates` that have records, and nearly the name of `topic`."""
+    others = set(candidates) - {topic}
     meant = misspelling_of(topic, others)
     similar = [name for name in others if name == meant or are_same_dead_letters(topic, name)]
     filled = await call.run_on_any_broker(partitions_with_records, similar) if similar else {}
