@@ -20,7 +20,7 @@ def isr_of(cluster, topic="t"):
 def test_the_wait_ends_when_a_resumed_broker_is_in_sync():
     with Cluster(brokers=3, topics=["t:2:3"], config=NEVER) as cluster:
         cluster.node(2, "pause")
-        cluster.produce("t", "tea")
+        cluster.produce("t", records=[{"partition": 0}, {"partition": 1}])  # a replica that lacks nothing can rejoin
         with pytest.raises(ControlTimeoutError, match=r"s: broker 2 is paused, and is not in sync in t-0, t-1$"):
             cluster.wait(in_sync=True, topic="t", timeout=0)
         with cluster.fault("hold", follower=2, optional=True):
@@ -74,6 +74,7 @@ def test_a_follower_that_stays_behind_delays_a_failure_only_for_a_while(monkeypa
     monkeypatch.setattr("klamm.control.disruptions.successors._is_hindered", lambda *_: False)
     with Cluster(brokers=2, controllers=1, topics=["t:1:2"], config=NEVER) as cluster:
         cluster.node(2, "pause")
+        cluster.produce("t", "tea")
         cluster.fault("hold", follower=2, optional=True)
         cluster.node(2, "resume")
         with pytest.warns(KlammWarning, match="node 1 leaves too few in-sync replicas, because broker 2 is not in"):
