@@ -275,6 +275,14 @@ def test_a_similar_topic_matters_only_if_it_has_records_and_the_name_does_not_ex
         cluster.wait(topic="orders-dlt", max_records=0)
 
 
+def test_a_name_with_one_wrong_letter_fails_under_the_filter_for_warnings(cluster, monkeypatch):
+    monkeypatch.delenv("KLAMM_FAIL_ON_WARNINGS", raising=False)
+    cluster.produce("orders", "tea")
+    warnings.simplefilter("error", KlammWarning)
+    with pytest.raises(KlammWarning, match="did you mean orders"):
+        cluster.wait(topic="ordars", max_records=0)
+
+
 # -- the end of a test, and the option that makes hints fail --
 
 PROJECT = """

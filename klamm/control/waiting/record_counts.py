@@ -125,12 +125,14 @@ async def _warn_of_hidden_records(
 
 
 async def _warn_of_typo(call: ControlCall, topic: str) -> bool:
-    """Warn if a missing topic's name is a slip of the pen for an existing one, so that the check could never fail."""
-    for name in await call.run_on_any_broker(topic_names):
-        if is_clear_typo(topic, name) and not are_siblings(topic, name):
-            call.warnings.append(f"wait: topic {topic} is empty only because it does not exist; did you mean {name}?")
-            return True
-    return False
+    """Warn if a missing topic's name is a typo for an existing one, so that the check could never fail."""
+    names = await call.run_on_any_broker(topic_names)
+    meant = [name for name in names if is_clear_typo(topic, name) and not are_siblings(topic, name)]
+    if not meant and (similar := misspelling_of(topic, names)):  # one other letter can make another word
+        meant = await filled_twins(call, topic, [similar])
+    if meant:
+        call.warnings.append(f"wait: topic {topic} is empty only because it does not exist; did you mean {meant[0]}?")
+    return bool(meant)
 
 
 async def hint_at_other_topic(call: ControlCall, topic: str) -> bool:
