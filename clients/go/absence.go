@@ -13,7 +13,8 @@ const recheckTimeout = 3 * time.Second
 func (c *Cluster) trackAbsence(control string, args Args, body []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	isCheck := (control == "wait" && args["max_records"] != nil) || (control == "records" && string(bytes.TrimSpace(body)) == "[]")
+	isEmpty := control == "records" && string(bytes.TrimSpace(body)) == "[]"
+	isCheck := (control == "wait" && args["max_records"] != nil) || isEmpty || args["checks_absence"] != nil
 	if topic, _ := args["topic"].(string); isCheck && !slices.Contains(c.checkedTopics, topic) {
 		c.checkedTopics = append(c.checkedTopics, topic)
 	} else if control == "reset" || control == "restore" {
@@ -30,7 +31,7 @@ func (c *Cluster) endChecks(hasPassed bool) {
 	c.mu.Unlock()
 	for _, topic := range topics {
 		ctx, cancel := context.WithTimeout(context.Background(), 2*recheckTimeout) // a process that is frozen cannot time out
-		_, warnings, err := c.post(ctx, "recheck", Args{"topic": topic, "timeout": duration(recheckTimeout)})
+		_, warnings, err := c.post(ctx, "recheck", Args{"topic": topic, "forgets": !hasPassed, "timeout": duration(recheckTimeout)})
 		cancel()
 		if err != nil {
 			return // the cluster has stopped, has an outage, or is older than this package

@@ -107,8 +107,7 @@ func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time
 		}
 	})()
 	body, warnings, err := c.post(longer, name, all)
-	if hasStatus(err, http.StatusBadRequest) && strings.Contains(err.Error(), "has no argument 'types'") {
-		delete(all, "types") // klamm 0.5 lacks it
+	for hasStatus(err, http.StatusBadRequest) && dropNewerArgument(all, err) {
 		body, warnings, err = c.post(longer, name, all)
 	}
 	if failure := (*url.Error)(nil); errors.As(err, &failure) {
@@ -579,4 +578,15 @@ func (c *Cluster) Snapshot(ctx context.Context) (SnapshotID, error) {
 // Restore returns to a snapshot.
 func (c *Cluster) Restore(ctx context.Context, id SnapshotID) error {
 	return c.Control(ctx, "restore", Args{"id": id}, nil)
+}
+
+// dropNewerArgument removes the argument that klamm 0.5 has refused, if the control works without it.
+func dropNewerArgument(args Args, refusal error) bool {
+	for _, name := range []string{"types", "checks_absence"} {
+		if _, isGiven := args[name]; isGiven && strings.Contains(refusal.Error(), "has no argument '"+name+"'") {
+			delete(args, name)
+			return true
+		}
+	}
+	return false
 }

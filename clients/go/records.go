@@ -9,15 +9,11 @@ import (
 	"net/http"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 )
 
 const pollInterval = 20 * time.Millisecond
-
-// endedIntro precedes the applications that have ended, which the cluster adds to the note of a timeout.
-const endedIntro = "; note that "
 
 // A Message is a record to write.
 //
@@ -269,6 +265,7 @@ func find[R listed](ctx context.Context, c *Cluster, topic string, query Query, 
 	wanted := max(query.Count, 1)
 	if query.Count == NoWait {
 		wanted = 0
+		args["checks_absence"] = true
 	}
 	var matching []R
 	err := c.guard(ctx, func(ctx context.Context) (err error) {
@@ -308,9 +305,9 @@ func poll[R listed](ctx context.Context, c *Cluster, topic string, args Args, wa
 				reason = shortage(topic, len(matching), wanted, records)
 			}
 			message := fmt.Sprintf("records timed out after %g s: %s", timeout.Seconds(), reason)
-			noted, _ := call[TimelineEntry](context.Background(), c, "note", Args{"text": message, "topic": topic})
-			if _, ended, hasEnded := strings.Cut(noted.Text, endedIntro); hasEnded {
-				message += endedIntro + ended
+			noted, _ := call[struct{ Ended string }](context.Background(), c, "note", Args{"text": message, "topic": topic})
+			if noted.Ended != "" { // the applications that have ended
+				message += "; note that " + noted.Ended
 			}
 			saw, _ := json.Marshal(Args{"topic": topic, "records": len(matching)})
 			return nil, &ControlError{Status: http.StatusRequestTimeout, Message: message, Saw: saw}

@@ -48,6 +48,11 @@ func TestWarningsCanFailTheirTest(t *testing.T) {
 		ok(c.CheckMaxRecords(ctx, "dead", 0))
 	}), "klamm has warned")
 
+	contains(t, failuresOf(t, c, func() {
+		must(c.FindRecords(ctx, "dead", klamm.Query{Count: klamm.NoWait}, func(klamm.Record) bool { return false }))
+		writeLate(c, "dead")
+	}), "no record that a predicate accepts")
+
 	failed := &recorder{TB: t, failed: true}
 	c.Watch(failed)
 	must(c.Records(ctx, "other"))

@@ -503,6 +503,8 @@ export interface TimelineEntry {
   time: number;
   kind: "control" | "fault" | "group" | "note";
   text: string;
+  /** The applications that have ended. Only the result of a `note` with `topic` can have it. */
+  ended?: string;
 }
 
 /** A mistake that the clients' requests show. The text says what has happened, and what usually fixes it. */

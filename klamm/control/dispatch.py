@@ -25,6 +25,8 @@ Implementation: TypeAlias = Callable[..., Awaitable[Any]]
 TIMEOUT_S: Final = 10.0
 _LAST_STEP_S: Final = 2.0
 """The extra time after a control's deadline in which a step that is already running may finish."""
+_PACKAGE_FLAGS: Final = {"records": ("checks_absence",), "recheck": ("forgets",)}
+"""The arguments that only `Cluster` and the packages pass, and that are therefore not declared."""
 
 
 def function_of(name: str) -> Implementation:
@@ -69,7 +71,8 @@ async def run_control(
         raise ControlError(
             CONFLICT, f"{name} is for the cluster {expected}, but this is the cluster {cluster.cluster_id}"
         )
-    checked = checked_arguments(name, CONTROLS[name].parameters, given)
+    flags = {flag: given.pop(flag) is True for flag in _PACKAGE_FLAGS.get(name, ()) if flag in given}
+    checked = checked_arguments(name, CONTROLS[name].parameters, given) | flags
     began_ms = cluster.clock.time_ms() + 1  # rounded up, because a test may begin and wait within one millisecond
     if name != "wait":  # a control is listed before its effects, and a wait after what it has waited for
         add_control(cluster, name, given)

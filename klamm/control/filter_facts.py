@@ -15,7 +15,7 @@ from functools import lru_cache
 from itertools import islice
 from typing import Any, Final, TypeAlias
 
-from klamm.control.names import is_clear_typo, similar_name
+from klamm.control.names import is_clear_typo, misspelling_of
 from klamm.schemas.exact_json import decimal_of
 from klamm.schemas.json_matching import container_in, json_matches
 from klamm.schemas.values import MismatchError
@@ -159,10 +159,8 @@ def _follow(content: Any, path: Path) -> Sighting:
 
 @lru_cache(maxsize=4096)
 def _likeness(name: str, other: str) -> tuple[bool, bool]:
-    """Return whether one name is a clear typo of the other, and whether they differ in about one letter."""
-    # Longer by a word, as `substatus`, or with another number, as `line2`, is another field.
-    is_variant = abs(len(name) - len(other)) > 1 or re.sub(r"\d", "", name) == re.sub(r"\d", "", other)
-    return is_clear_typo(name, other), not is_variant and similar_name(name, [other]) is not None
+    """Return whether one name is a clear typo of the other, and whether it may be a misspelling."""
+    return is_clear_typo(name, other), misspelling_of(name, [other]) is not None
 
 
 def _json_type(value: Any) -> type:

@@ -1,4 +1,9 @@
-"""Names in error messages and in the report: lists of partitions, and the name that a user may have meant."""
+"""Names in error messages and in the report: lists of partitions, and the name that a user may have meant.
+
+How alike two names must be depends on what a wrong guess costs. Once a call or test has failed, `similar_name` is
+enough for a suggestion. A warning in a test that passes needs `misspelling_of`, and also data under the other name.
+Without such data, it needs `is_clear_typo`.
+"""
 
 from __future__ import annotations
 

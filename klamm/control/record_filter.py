@@ -95,13 +95,14 @@ class Matcher:
         """Return the records that have all fields of the filter. Raises NoSchemaError if the registry fails."""
         found = []
         for record in records:
-            if self._schemas is not None:  # applying a schema can take a whole step
+            schemas = self._schemas if self._schemas is not None and _may_have_schema(record) else None
+            if schemas is not None:  # applying a schema can take a whole step
                 yield
-            if (yield from self._matches(record)):
+            if (yield from self._matches(record, schemas)):
                 found.append(record)
         return found
 
-    def _matches(self, record: Record) -> Work[bool]:
+    def _matches(self, record: Record, schemas: Schemas | None) -> Work[bool]:
         may_match = self._has_numbers_and_headers(record)
         undecoded_part = ""
         for part, wanted in self._parts:
@@ -114,10 +115,10 @@ class Matcher:
                     is_same = True
                 elif data is None or wanted.data is None:
                     is_same = False  # None matches only a missing key or value, and not JSON's `null`
-                elif self._schemas is None:
+                elif schemas is None:
                     is_same = _is_same_json(data, wanted)
                 else:
-                    by_schema = yield from _is_same_by_schema(self._schemas, record, part, wanted)
+                    by_schema = yield from _is_same_by_schema(schemas, record, part, wanted)
                     is_same = _is_same_json(data, wanted) if by_schema is None else by_schema
             except MismatchError as error:
                 may_match = False
@@ -158,6 +159,11 @@ class Matcher:
             first_undecoded=self.blind.first_undecoded or place,
             has_structured=self.blind.has_structured or is_structured,
         )
+
+
+def _may_have_schema(record: Record) -> bool:
+    """Return whether a record has a place for a schema id: a header, or a key or value that begins with a zero byte."""
+    return bool(record.headers) or (record.value or b"").startswith(b"\0") or (record.key or b"").startswith(b"\0")
 
 
 def _is_same_by_schema(schemas: Schemas, record: Record, part: str, wanted: _Wanted) -> Work[bool | None]:

@@ -265,11 +265,15 @@ class ReportEntry(TypedDict):
 
 
 class TimelineEntry(TypedDict):
-    """One line of a report's timeline. `time` is in milliseconds since the epoch."""
+    """One line of a report's timeline. `time` is in milliseconds since the epoch.
+
+    Only the result of a `note` with `topic` can have `ended`, which names the applications that have ended.
+    """
 
     time: int
     kind: Literal["control", "fault", "group", "note"]
     text: str
+    ended: NotRequired[str]
 
 
 class TopicSummary(TypedDict):

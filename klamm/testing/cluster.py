@@ -513,12 +513,15 @@ class Cluster(Controls["testing.Fault"]):
             self._running().control("report", {}, release_all)  # `report` stays out of the timeline
 
     def _recheck(self, *, has_failed: bool) -> None:
-        """Repeat the test's checks for absence. A warning must not hide the error of a test that `has_failed`."""
+        """Repeat the test's checks for absence.
+
+        If the test `has_failed`, a warning must not hide its error, and its checks must not fail a later test.
+        """
         __tracebackhide__ = True
         if not self._may_have_checks or self._host is None or os.getpid() != self._owner:
             return
         try:
-            result = self._host.control("recheck", {}, None)
+            result = self._host.control("recheck", {"forgets": has_failed}, None)
         except ClusterError:  # the cluster's process has exited
             return
         if isinstance(result, Warned):

@@ -58,6 +58,8 @@ def matching_records(control: Callable[..., Any], arguments: Mapping[str, Any], 
     timeout_s = duration_ms("timeout", default_timeout_s if timeout is None else timeout) / 1000
     if doubt := doubt_about_seconds("timeout", timeout):
         warn(f"records: {doubt}", may_raise=False)
+    if not wanted:
+        reading["checks_absence"] = True
     deadline, cancelled = real_time.monotonic() + timeout_s, threading.Event()
     on_cancel(cancelled.set)
     verdicts: dict[tuple[int, int, int], bool] = {}
@@ -82,7 +84,6 @@ def matching_records(control: Callable[..., Any], arguments: Mapping[str, Any], 
     topic = reading["topic"]
     reason = missing or shortage(topic, len(matching), wanted, (len(records), records[-1] if records else None))
     message = f"records timed out after {timeout_s:g} s: {reason}"
-    noted: str = control("note", text=message, topic=topic)["text"]
-    if ENDED_INTRO not in message and ENDED_INTRO in noted:
-        message += noted[noted.index(ENDED_INTRO) :]
+    if ended := control("note", text=message, topic=topic).get("ended"):
+        message += ENDED_INTRO + ended
     raise ControlTimeoutError(TIMED_OUT, message, {"topic": topic, "records": len(matching)})

@@ -152,11 +152,87 @@ def test_a_topic_that_is_created_after_the_check(cluster, written, text):
 
 def test_a_record_that_arrives_after_the_end_of_the_test(cluster):
     """An application that tests share is not stopped, and so delivers its queue later."""
-    cluster.wait(topic="orders-dlq", max_records=0)
+    began_ms = check_after_input(cluster)
     assert cluster.recheck() == {"checks": 1, "too_early": 0}
-    deliver(cluster)
-    with pytest.warns(KlammWarning, match="an earlier test's check that topic orders-dlq has no record"):
+    deliver_at(cluster, began_ms)
+    with pytest.warns(KlammWarning, match="an earlier check that topic orders-dlq has no record"):
         cluster.reset()
+
+
+def check_after_input(cluster):
+    """Run a test's first part, and return a time between its input and its check."""
+    began_ms = cluster.produce("orders", "tea")["records"][0]["timestamp"]
+    cluster.wait(topic="orders-dlq", max_records=0, during="20ms")
+    return began_ms + 5
+
+
+def deliver_at(cluster, timestamp, topic="orders-dlq"):
+    with producer_of(cluster) as producer:
+        producer.produce(topic, "tea", timestamp=timestamp)
+
+
+@pytest.mark.parametrize(
+    ("steps", "too_early"),
+    [
+        (["reset"], 1), (["recheck", "reset"], 1),
+        (["reset", "reset"], 0), (["reset", "recheck"], 0), (["recheck", "recheck"], 0),
+    ],
+    ids=str,
+)  # fmt: skip
+def test_a_check_lasts_only_into_the_next_test(cluster, steps, too_early):
+    began_ms = check_after_input(cluster)
+    for step in steps:
+        cluster.control(step)
+    deliver_at(cluster, began_ms)
+    with shown():
+        assert cluster.recheck()["too_early"] == too_early
+
+
+def test_a_failed_test_leaves_no_check(cluster):
+    began_ms = check_after_input(cluster)
+    cluster._recheck(has_failed=True)
+    deliver_at(cluster, began_ms)
+    assert cluster.recheck()["too_early"] == 0
+
+
+def test_the_next_test_may_write_old_events(cluster):
+    check_after_input(cluster)
+    cluster.recheck()
+    deliver(cluster)
+    assert cluster.recheck()["too_early"] == 0
+
+
+@pytest.mark.parametrize("cause", ["produce", "client", "read"])
+def test_the_next_test_may_expect_output_with_an_old_timestamp(cluster, cause):
+    began_ms = check_after_input(cluster)
+    cluster.reset()
+    if cause == "produce":
+        cluster.produce("orders", "late", timestamp=began_ms)
+    elif cause == "client":
+        deliver_at(cluster, began_ms, "orders")
+    deliver_at(cluster, began_ms)
+    if cause == "read":
+        cluster.records("orders-dlq", count=1)
+    assert cluster.recheck()["too_early"] == 0
+
+
+@pytest.mark.parametrize(("count", "too_early"), [(0, 1), (1, 0)])
+def test_a_predicate_on_a_topic_with_other_records(cluster, count, too_early):
+    cluster.produce("orders", "invoice")
+    cluster.records("orders", where=lambda record: bool(count), count=count)
+    deliver(cluster, "orders")
+    with shown() as texts:
+        cluster.recheck()
+    assert ["no record that a predicate accepts" in text for text in texts] == [True] * too_early
+
+
+@pytest.mark.parametrize(("age_ms", "too_early"), [(60_000, 1), (-1000, 0)])
+def test_a_topic_whose_broker_sets_the_timestamps(cluster, age_ms, too_early):
+    cluster.create_topic("stamped", config={"message.timestamp.type": "LogAppendTime"})
+    cluster.wait(topic="stamped", max_records=0)
+    deliver(cluster, "stamped", age_ms=age_ms)
+    with shown():
+        assert cluster.recheck()["too_early"] == too_early
 
 
 @pytest.mark.parametrize("is_of_earlier_test", [True, False])
@@ -182,14 +258,17 @@ def test_output_that_inherits_the_old_timestamp_of_new_input(cluster):
     assert cluster.recheck()["too_early"] == 0
 
 
-@pytest.mark.parametrize("twin", ["automatic", "created", "read"])
+@pytest.mark.parametrize("twin", ["automatic", "created", "read", "filtered", "consumed"])
 def test_dead_letters_in_a_twin_of_a_declared_topic(cluster, twin):
     if twin == "created":
         cluster.create_topic("orders.DLT")
-    cluster.wait(topic="orders-dlq", max_records=0)
     produce(cluster, "orders.DLT", "tea")
-    if twin == "read":
-        cluster.records("orders.DLT")
+    if twin in ("read", "filtered"):
+        cluster.records("orders.DLT", where={"value": "tea"} if twin == "filtered" else None)
+    elif twin == "consumed":
+        with member(cluster, topic="orders.DLT") as reader:
+            wait_until(lambda: reader.values)
+    cluster.wait(topic="orders-dlq", max_records=0)
     with shown() as texts:
         cluster.recheck()
     assert ["a client has created orders.DLT" in text for text in texts] == [True] * (twin == "automatic")

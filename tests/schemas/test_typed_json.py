@@ -50,3 +50,16 @@ def test_a_value_is_written_and_found_without_a_warning(cluster, index):
     post(f"{cluster.control_url}/control/produce", value={"f": sent}, value_schema="latest", **common)
     found = post(f"{cluster.control_url}/control/records", where={"value": {"f": sent}}, count=0, decode=True, **common)
     assert [record["value"] for record in found] == [{"f": stored}]
+
+
+def test_bytes_are_found_in_a_string_field_of_one_of_several_event_types(cluster):
+    events = [
+        {"type": "record", "name": name, "fields": [{"name": "f", "type": "string"}, {"name": name, "type": "int"}]}
+        for name in "ab"
+    ]
+    schema = {"type": "record", "name": "R", "fields": [{"name": "e", "type": events}]}
+    post(f"{cluster.registry_url}/subjects/events-value/versions", schema=json.dumps(schema))
+    common = {"topic": "events", "types": {"bytes": ["aGk="]}}
+    post(f"{cluster.control_url}/control/produce", value={"e": {"f": "aGk=", "a": 1}}, value_schema="latest", **common)
+    where = {"value": {"e": {"f": "aGk="}}}
+    assert len(post(f"{cluster.control_url}/control/records", where=where, count=0, **common)) == 1

@@ -19,8 +19,9 @@ class AbsenceChecks {
    */
   track(cluster, { name, args }, result) {
     if (name === "reset" || name === "restore") this.#topics.delete(cluster); // these repeat the checks themselves
-    const isCheck = name === "wait" ? (args.max_records ?? null) !== null : name === "records" && result.length === 0;
-    if (isCheck) this.#topics.set(cluster, (this.#topics.get(cluster) ?? new Set()).add(args.topic));
+    const isMaximum = name === "wait" && (args.max_records ?? null) !== null;
+    const isAbsence = name === "records" && (result.length === 0 || args.checks_absence);
+    if (isMaximum || isAbsence) this.#topics.set(cluster, (this.#topics.get(cluster) ?? new Set()).add(args.topic));
   }
 
   /**
@@ -33,7 +34,8 @@ class AbsenceChecks {
     this.#topics.delete(cluster);
     for (const topic of topics) {
       const controller = new AbortController();
-      const response = post(cluster.controlUrl, "recheck", { topic, timeout: TIMEOUT_S }, controller.signal).catch(() => {});
+      const args = { topic, forgets: !hasPassed, timeout: TIMEOUT_S };
+      const response = post(cluster.controlUrl, "recheck", args, controller.signal).catch(() => {});
       // A process that is frozen cannot time out.
       if (!(await resolvesWithin(response, 2 * TIMEOUT_S * 1000))) controller.abort();
       const { warnings } = (await response) ?? {};

@@ -6,6 +6,7 @@ const net = require("node:net");
 const { parsed, toJson } = require("./wire.js");
 
 const RESPONSE_MS = 30_000; // after a control's own timeout
+const NEWER_ARGUMENTS = ["types", "checks_absence"]; // klamm 0.5 lacks these, and the controls work without them
 
 class ControlError extends Error {
   name = "ControlError";
@@ -21,8 +22,8 @@ async function post(url, name, body, signal) {
   const target = new URL(`${url}/control/${encodeURIComponent(name)}`);
   const { status, result, warnings, cause } = await exchange("POST", target, toJson(body), limitMs(body), signal);
   if (result === undefined) throw new Error(`${name} failed: klamm does not respond (${cause})`);
-  const lacksTypes = status === 400 && body.types && /has no argument 'types'/.test(result.error); // as in klamm 0.5
-  if (lacksTypes) return post(url, name, { ...body, types: undefined }, signal);
+  const lacking = status === 400 && NEWER_ARGUMENTS.find((key) => body[key] && result.error?.includes(`has no argument '${key}'`));
+  if (lacking) return post(url, name, { ...body, [lacking]: undefined }, signal);
   if (status !== 200) throw new ControlError(result.error, status, result.saw);
   return { result, warnings };
 }

@@ -16,10 +16,11 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
   if (!Number.isInteger(wanted) || wanted < 0) throw new TypeError(`count must be a whole number from 0, not ${count}`);
   const deadline = now() + limitMs;
   const verdicts = new Map();
+  const checksAbsence = wanted === 0 || undefined;
   for (;;) {
     const began = now();
     let missing;
-    const records = await cluster.records(topic, { ...reading, timeout: limitMs }).catch((error) => {
+    const records = await cluster.records(topic, { ...reading, checksAbsence, timeout: limitMs }).catch((error) => {
       if (error.status !== 404 || wanted === 0) throw error;
       missing = error.message; // the application may still create the topic
       return [];
@@ -34,9 +35,8 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
     if (now() >= deadline) {
       const reason = missing ?? shortage(topic, matching.length, wanted, records);
       const message = wellFormed(`records timed out after ${limitMs / 1000} s: ${reason}`);
-      const { text } = await cluster.note(message, { topic });
-      const ended = /; note that .*/s.exec(text)?.[0] ?? ""; // the cluster adds the applications that have ended
-      throw new ControlError(message + ended, 408, { topic, records: matching.length });
+      const { ended } = await cluster.note(message, { topic }); // the applications that have ended
+      throw new ControlError(ended ? `${message}; note that ${ended}` : message, 408, { topic, records: matching.length });
     }
     // Reading a large topic again and again must leave the application time to run.
     await sleep(Math.max(Math.min(Math.max(POLL_MS, now() - began), deadline - now()), 0));

@@ -55,6 +55,14 @@ test("stop() repeats the checks outside a test", async (t) => {
   assert.match(await warningsOf(t, () => attached.stop()), /dead/);
 });
 
+test("a check with a predicate is repeated although its topic has records", async (t) => {
+  const attached = await attach(cluster.controlUrl);
+  await attached.produce("other", "tea");
+  assert.deepEqual(await attached.records("other", { where: () => false, count: 0, ...slow }), []);
+  await writeLate(cluster, "other");
+  assert.match(await warningsOf(t, () => attached.stop()), /no record that a predicate accepts/);
+});
+
 test("only a test that has passed leaves its outage, even if it is a subtest", async () => {
   const parent = watcherOf().begin(() => undefined, "parent");
   for (const [outcome, isLeft] of [["failed", false], ["passed", true]]) {

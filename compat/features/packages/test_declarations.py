@@ -96,7 +96,7 @@ def test_controls(language, read):
     assert offered.keys() == CONTROLS.keys()
     declared = {(name, each.name) for name, control in CONTROLS.items() for each in control.parameters}
     differences = declared ^ {(name, argument) for name, arguments in offered.items() for argument in arguments}
-    undeclared = "timeout", "types"  # every control has a timeout, and the control port takes the types out
+    undeclared = "timeout", "types", "checks_absence"  # every control has a timeout, and only packages pass the others
     assert {each for each in differences if each[0] != "fault" and each[1] not in undeclared} == NOT_OFFERED[language]
 
 

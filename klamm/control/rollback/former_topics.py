@@ -84,6 +84,3 @@ def describe_definitions(names: Collection[str] | None = None) -> Operation[Defi
         config = {key: value for key, value in (each.config or {}).items() if value is not None}
         definitions[each.topic_id] = NewTopic(each.name, len(each.partitions), factor, config)
     return definitions
-
-
-# -- inside a broker --

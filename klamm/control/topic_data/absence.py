@@ -15,7 +15,7 @@ from klamm.control.catching_up import scopes
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
-from klamm.control.tracking.ledger import Ledger
+from klamm.control.tracking.ledger import Ledger, Stage
 from klamm.control.waiting.partitions import partitions_anywhere
 from klamm.control.waiting.record_counts import filled_twins, hint_at_other_topic
 from klamm.kproto.errors import KafkaError
@@ -29,57 +29,79 @@ if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.control.tracking.ledger import AbsenceCheck
     from klamm.kproto.request import TopicPartition
+    from klamm.observations.reader import BatchRow
     from klamm.runtime.steps import Work
 
 _BEFORE_RESET_S: Final = 5
 """The time for all checks before a reset. A cluster that a test has left broken must not hold up the next one."""
 _LAST_STEP_S: Final = 1
-_KEPT_MS: Final = 10_000
-"""How long a check is repeated at the end of later tests too. An application that several tests share is not stopped,
-so its queue is delivered in its own time."""
 _COMPARED_MAX: Final = 1000
 _LONG_POLL_MAX_MS: Final = 10_000
 """How long before a check a fetch may have arrived that returns a later record. Clients wait 500 ms by default."""
 
 
-async def recheck(call: ControlCall, *, topic: str | None) -> results.Rechecked:
-    result: results.Rechecked = {"checks": 0, "too_early": 0}
-    cluster, ledger = call.cluster, call.cluster.singleton(Ledger)
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(call.timeout_s + _LAST_STEP_S):
-            for check in ledger.take_checks(topic):
-                attempt = cluster.new_call(0)
-                with contextlib.suppress(ControlError, KafkaError, NotYet):  # a broker or the request log is missing
-                    await _repeat(attempt, check)
-                    result["checks"] += not check.is_repeated
-                    result["too_early"] += bool(attempt.hints)
-                    call.hints += [text for text in attempt.hints if text not in call.hints]
-                    if not attempt.hints and cluster.clock.time_ms() - check.time_ms < _KEPT_MS:
-                        ledger.add_check(check._replace(is_repeated=True))
-    return result
+async def recheck(call: ControlCall, *, topic: str | None, forgets: bool = False) -> results.Rechecked:
+    """Repeat the checks. With `forgets` they end here, so that a failed test's checks cannot fail a later one."""
+    checks = call.cluster.singleton(Ledger).take_checks(topic)
+    # An application that several tests share is not stopped, and delivers its queue in its own time. So a check is
+    # repeated once more, at the end of the next test.
+    return await _repeat_all(call, checks, kept=() if forgets else (Stage.TEST_RUNS,))
 
 
 async def recheck_before_reset(call: ControlCall) -> None:
     """Repeat all checks for a reset or restore, which gets the hints and keeps its own time."""
     own = call.cluster.new_call(_BEFORE_RESET_S)
     call.extend(_BEFORE_RESET_S + _LAST_STEP_S)
-    await recheck(own, topic=None)
+    await _repeat_all(own, call.cluster.singleton(Ledger).take_checks(None), kept=(Stage.TEST_RUNS, Stage.REPEATED))
     call.extend(-own.remaining_ms / 1000 - _LAST_STEP_S)
     call.hints += own.hints
 
 
+async def _repeat_all(call: ControlCall, checks: list[AbsenceCheck], kept: tuple[Stage, ...]) -> results.Rechecked:
+    """Repeat checks, and keep those that pass again and are in one of the stages `kept`."""
+    result: results.Rechecked = {"checks": 0, "too_early": 0}
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(call.timeout_s + _LAST_STEP_S):
+            for check in checks:
+                attempt = call.cluster.new_call(0)
+                with contextlib.suppress(ControlError, KafkaError, NotYet):  # a broker or the request log is missing
+                    await _repeat(attempt, check)
+                    result["checks"] += check.stage is Stage.TEST_RUNS
+                    result["too_early"] += bool(attempt.hints)
+                    call.hints += [text for text in attempt.hints if text not in call.hints]
+                    if not attempt.hints and check.stage in kept:
+                        call.cluster.singleton(Ledger).add_check(check._replace(stage=Stage.REPEATED))
+    return result
+
+
 async def _repeat(call: ControlCall, check: AbsenceCheck) -> None:
-    is_before_reset = check.test_began_ms is None
-    if is_before_reset and not check.topic_id and not await partitions_anywhere(call, [check.topic]):
+    if check.stage is Stage.AFTER_RESET:
+        await _repeat_after_reset(call, check)
+        return
+    if not check.topic_id and not await partitions_anywhere(call, [check.topic]):
         await hint_at_other_topic(call, check.topic)
         return
-    is_unchanged = is_before_reset and await call.run_on_any_broker(_has_same_ends, check.positions)
+    is_unchanged = await call.run_on_any_broker(_has_same_ends, check.positions)
     arrived = [] if is_unchanged else await _arrived_since(call, check)
-    if missed := missed_records(check, arrived):
-        if not is_before_reset or not await _are_expected(call, check, arrived):
+    if arrived:
+        batches = await _batches_since(call, check.time_ms)
+        missed = missed_records(check, _with_creation_times(arrived, batches))
+        if missed and not await _are_expected(call, check, arrived, batches):
             call.hints.append(_explanation(check, missed))
-    elif is_before_reset and not arrived and not any(check.positions.values()):
+    elif not any(check.positions.values()):
         await _hint_at_automatic_twin(call, check.topic)
+
+
+async def _repeat_after_reset(call: ControlCall, check: AbsenceCheck) -> None:
+    from klamm.control.topic_data.records import first_records_of_time
+
+    missed = missed_records(check, await call.run_on_any_broker(first_records_of_time, check))
+    if not missed or any(map(call.cluster.singleton(Ledger).has_returned, missed)):
+        return
+    # The next test can have written input with an old timestamp, which its application copies.
+    batches = await _batches_since(call, check.time_ms)
+    if not any(batch.topic != check.topic and batch.created_ms < check.time_ms for batch in batches):
+        call.hints.append(_explanation(check, missed))
 
 
 def _has_same_ends(context: NodeContext, positions: Mapping[TopicPartition, int]) -> Work[bool]:
@@ -96,28 +118,46 @@ async def _arrived_since(call: ControlCall, check: AbsenceCheck) -> list[results
     return await call.run_on_any_broker(records_after, check)
 
 
+async def _batches_since(call: ControlCall, since_ms: int) -> list[BatchRow]:
+    """Return the first batches that clients have written since a time."""
+    from klamm.control.requests.deliveries import logged
+
+    requests = (await logged(call, "Produce", since_ms))[:_COMPARED_MAX]
+    return [batch for request in requests for batch in request.content.batches if batch.offset >= 0]
+
+
+def _with_creation_times(records: Sequence[results.Record], batches: Sequence[BatchRow]) -> list[results.Record]:
+    """Give each batch's first record the timestamp that its producer has sent, which `LogAppendTime` replaces."""
+    created = {(each.topic, each.partition, each.offset): each.created_ms for each in batches if each.created_ms >= 0}
+    return [
+        record._replace(timestamp=created.get((record.topic, record.partition, record.offset), record.timestamp))
+        for record in records
+    ]
+
+
 def missed_records(check: AbsenceCheck, arrived: Sequence[results.Record]) -> list[results.Record]:
     """Return the records that would have failed a check if it had waited for them, among those that came after it."""
     # A newer record may answer something that the test did afterwards, such as an HTTP request.
     missed = [record for record in arrived if record.timestamp < check.time_ms]
-    if check.test_began_ms is not None:  # the next test may use old event times
+    if check.stage is not Stage.TEST_RUNS:  # the next test may use old event times
         missed = [record for record in missed if record.timestamp >= check.test_began_ms]
     return missed if check.found + len(missed) > check.most else []
 
 
-async def _are_expected(call: ControlCall, check: AbsenceCheck, arrived: Sequence[results.Record]) -> bool:
+async def _are_expected(
+    call: ControlCall, check: AbsenceCheck, arrived: Sequence[results.Record], batches: Sequence[BatchRow]
+) -> bool:
     """Return whether the test seems to expect the records that have arrived after its check.
 
     It does if anyone has read one of them, for example because the test was only polling. It also does if a client has
-    written new input and another has fetched it, because an application can copy the timestamp of its input.
+    written new input, among `batches`, and another has fetched it: an application can copy the timestamp of its input.
     """
-    from klamm.control.requests.deliveries import deliveries_since, logged
+    from klamm.control.requests.deliveries import deliveries_since
 
     if any(map(call.cluster.singleton(Ledger).has_returned, arrived)):
         return True
     offsets = {((record.topic, record.partition), record.offset) for record in arrived[:_COMPARED_MAX]}
-    for request in (await logged(call, "Produce", check.time_ms))[:_COMPARED_MAX]:
-        offsets.update(((row.topic, row.partition), row.offset) for row in request.content.batches if row.offset >= 0)
+    offsets.update(((batch.topic, batch.partition), batch.offset) for batch in batches)
     firsts = dict(sorted(offsets, reverse=True))
     deliveries = await deliveries_since(call, check.time_ms - _LONG_POLL_MAX_MS)
     return any(
@@ -127,14 +167,17 @@ async def _are_expected(call: ControlCall, check: AbsenceCheck, arrived: Sequenc
 
 async def _hint_at_automatic_twin(call: ControlCall, topic: str) -> None:
     """Give a hint if a client has filled a topic of nearly the same name, which nobody has created on purpose."""
-    ledger = call.cluster.singleton(Ledger)
-    known = {name for (name, _), offset in ledger.read_to.items() if offset} | {name for name, _ in ledger.inputs}
-    known.update(name for name, _, _ in ledger.matched)
     automatic = set[str]().union(*await call.run_on_brokers(_automatic_names))
-    if twins := await filled_twins(call, topic, automatic - known):
+    twins = await filled_twins(call, topic, automatic - call.cluster.singleton(Ledger).used_topics)
+    if not twins:
+        return
+    from klamm.control.requests.deliveries import deliveries_since
+
+    fetched = {name for name, _ in (each.partition for each in await deliveries_since(call))}
+    if unread := [name for name in twins if name not in fetched]:
         call.hints.append(
-            f"the test has checked the empty topic {topic}, but a client has created {twins[0]} by writing to it, and "
-            "the test has not read that. Check the name in the test and in the application"
+            f"the test has checked the empty topic {topic}, but a client has created {unread[0]} by writing to it, and "
+            "nobody has read that. Check the name in the test and in the application"
         )
 
 
@@ -146,11 +189,13 @@ def _automatic_names(context: NodeContext) -> set[str]:
 def _explanation(check: AbsenceCheck, missed: Sequence[results.Record]) -> str:
     first = missed[0]
     kind = "record" if check.where is None else "matching record"
-    whose = "an earlier test's" if check.is_repeated else "the"
-    when = "afterwards" if check.test_began_ms is None else "after the reset"
-    order = "" if check.where is None else "first "
+    has_predicate = check.control == "records" and check.most > 0
+    claim = "no record that a predicate accepts" if has_predicate else _at_most(check.most, kind)
+    which = "the" if check.stage is Stage.TEST_RUNS else "an earlier"
+    when = "after the reset" if check.stage is Stage.AFTER_RESET else "afterwards"
+    order = "" if check.where is None and not has_predicate else "first "
     return (
-        f"{check.control}: {whose} check that topic {check.topic} has {_at_most(check.most, kind)} has returned "
+        f"{check.control}: {which} check that topic {check.topic} has {claim} has returned "
         f"too early. {counted(len(missed), kind)} with an earlier timestamp arrived {when}; offset {first.offset} in "
         f"{first.topic}-{first.partition} has the value {first.value!r:.100}. To fail on late records, {order}hold the "
         "topic's count with wait, max_records and during"

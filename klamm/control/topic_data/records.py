@@ -36,6 +36,7 @@ if TYPE_CHECKING:
 
 _SURVEY_S: Final = 1.0
 """How long after the deadline the facts about an empty result may be gathered."""
+_AFTER_RESET_MAX: Final = 1000
 
 
 class _Query(NamedTuple):
@@ -63,7 +64,9 @@ async def records(
     decode: Decoding,
     count: int | None,
     where: Mapping[str, Any] | None,
+    checks_absence: bool = False,
 ) -> list[Record] | list[DecodedRecord]:
+    """List the records. `checks_absence` says that the test's predicate is expected to accept none of them."""
     wanted = int(where is not None) if count is None else count
     if where is not None and partition not in (None, where.get("partition", partition)):
         raise ControlError(BAD_ARGUMENT, f"no record is in both partition {partition} and {where['partition']}")
@@ -97,8 +100,9 @@ async def records(
             call.missing = NotYet(f"{call.missing.reason}; {miss.text}", call.missing.saw)
         raise
     call.cluster.singleton(Ledger).add_returned(topic, found, progress.positions if where is None else None)
-    if not found:
-        check = AbsenceCheck("records", topic, partition, where, 0, 0, progress.topic_id, progress.positions)
+    if checks_absence or not found:
+        most = len(found)
+        check = AbsenceCheck("records", topic, partition, where, most, most, progress.topic_id, progress.positions)
         keep_check(call.cluster, check)
     if where is not None:
         from klamm.control.record_filter import doubt_about
@@ -167,6 +171,27 @@ def records_after(context: NodeContext, check: AbsenceCheck) -> Work[list[Record
     query = _Query(check.topic, check.partition, False, check.where)
     _, rows = yield from _read(context.retrying_for(0), query, _Progress(check.topic_id, check.positions))
     return [record for _, of_partition in sorted(rows.items()) for record in of_partition]
+
+
+def first_records_of_time(context: NodeContext, check: AbsenceCheck) -> Work[Sequence[Record]]:
+    """Return the matching records that were made during a check's test, among the first ones after a reset.
+
+    A queued record arrives at the start of the next test. Reading all of that test's records would slow it down.
+    """
+    context = context.retrying_for(0)
+    partitions = yield from existing_partitions(context, check.topic, check.partition)
+    reader = yield from context.run(committed_reader(dict.fromkeys(partitions, 0)))
+    read: list[Record] = []
+    while not reader.is_done and len(read) < _AFTER_RESET_MAX:
+        read += _as_results((yield from context.run(reader.read(1))))
+        yield
+    of_time = [record for record in read if check.test_began_ms <= record.timestamp < check.time_ms]
+    if not check.where or not of_time:
+        return of_time
+    from klamm.control.record_filter import BlindSpots, Matcher
+
+    schemas = schemas_of(context) if "registry" in context.services else None
+    return (yield from Matcher(schemas, check.where, BlindSpots()).matching(of_time))
 
 
 def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[_Progress, dict[int, list[Any]]]]:

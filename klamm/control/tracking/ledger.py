@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.tuples import NamedTuple
@@ -21,12 +22,20 @@ _CHECKS_MAX: Final = 1000
 """A limit for a cluster whose tests never repeat their checks. The oldest check is dropped first."""
 
 
+class Stage(Enum):
+    """What has happened since a check for absence."""
+
+    TEST_RUNS = auto()
+    REPEATED = auto()
+    """The check has been repeated, usually because its test has ended."""
+    AFTER_RESET = auto()
+
+
 class AbsenceCheck(NamedTuple):
     """A check that has passed because a topic had no more than `most` records, or none that match `where`.
 
     It has read the topic up to `positions`, has `found` that many records, and has returned at `time_ms`. `topic_id` is
-    empty if the topic did not exist. `is_repeated` is set once its test has ended. After a reset, `test_began_ms` is
-    the time at which that test began, and otherwise None.
+    empty if the topic did not exist. Its test has begun at `test_began_ms` or later.
     """
 
     control: str
@@ -38,8 +47,8 @@ class AbsenceCheck(NamedTuple):
     topic_id: bytes
     positions: Mapping[TopicPartition, int]
     time_ms: int = 0
-    is_repeated: bool = False
-    test_began_ms: int | None = None
+    test_began_ms: int = 0
+    stage: Stage = Stage.TEST_RUNS
 
 
 class Ledger:
@@ -51,7 +60,9 @@ class Ledger:
         self.read_to: dict[TopicPartition, int] = {}
         """The offset up to which a control has returned or counted all records, in each partition."""
         self.matched: set[tuple[str, int, int]] = set()
-        """The topic, partition and offset of each record that a filter has returned since the oldest check."""
+        """The topic, partition and offset of each record that a filter has returned while there was a check."""
+        self.used_topics: set[str] = set()
+        """The topics that a control has written to, or of which it has returned or counted a record."""
         self.reading_groups: set[str] = set()
         """The groups that are known to have received a record."""
         self.sought_groups: set[str] = set()
@@ -60,6 +71,11 @@ class Ledger:
         """When the last reset or restore began, or 0."""
         self._first_control_ms = 0
         self._checks: dict[object, AbsenceCheck] = {}
+
+    @property
+    def began_ms(self) -> int:
+        """A time before which no test since the last reset has begun, or 0."""
+        return self.reset_ms or self._first_control_ms
 
     def add_check(self, check: AbsenceCheck) -> None:
         """Keep a check until `take_checks`. It replaces an earlier call with the same arguments."""
@@ -84,8 +100,16 @@ class Ledger:
             self.read_to.update(positions)
         elif self._checks:
             self.matched.update((topic, record.partition, record.offset) for record in records)
+        else:
+            self.matched.clear()
         if records:
+            self.used_topics.add(topic)
             _forget_topic(self.inputs, topic)
+
+    def add_counted(self, positions: Mapping[TopicPartition, int]) -> None:
+        """Note that a wait has counted all records before `positions`."""
+        self.read_to.update(positions)
+        self.used_topics.update(topic for (topic, _), offset in positions.items() if offset)
 
     def has_returned(self, record: Record) -> bool:
         is_matched = (record.topic, record.partition, record.offset) in self.matched
@@ -96,8 +120,13 @@ class Ledger:
         self._first_control_ms = self._first_control_ms or began_ms
         if name in ("produce", "end_transaction", "seek"):  # the test has given the application a reason to write
             self.take_checks(arguments.get("topic"))
-            self._checks = {key: check for key, check in self._checks.items() if check.test_began_ms is not None}
-            self.matched.clear()
+            self._checks = {key: check for key, check in self._checks.items() if check.stage is Stage.AFTER_RESET}
+        if name == "produce":
+            self.used_topics.add(result["topic"])
+        if name == "produce" and self._checks and result["records"]:
+            # An application can copy its input's timestamp, so its output would look older than the check.
+            oldest_ms = min(row["timestamp"] for row in result["records"])
+            self._checks = {key: check for key, check in self._checks.items() if check.time_ms <= oldest_ms}
         if name == "produce" and arguments["transaction"] in (None, "committed"):
             for row in result["records"]:
                 self.inputs.setdefault((result["topic"], row["partition"]), row["offset"])
@@ -108,14 +137,16 @@ class Ledger:
             _forget_topic(self.inputs, arguments["topic"])
             _forget_topic(self.read_to, arguments["topic"])
         elif name in ("reset", "restore"):
-            for facts in self.inputs, self.read_to, self.matched, self.reading_groups, self.sought_groups:
-                facts.clear()
-            checks = self.take_checks(None)
-            if name == "reset":  # a queued record can still arrive. After a restore, old records are back anyway.
-                test_began_ms = self.reset_ms or self._first_control_ms
-                for check in checks:
-                    self.add_check(check._replace(test_began_ms=check.test_began_ms or test_began_ms))
-            self.reset_ms = began_ms
+            self._begin_again(began_ms, keeps_checks=name == "reset")
+
+    def _begin_again(self, began_ms: int, *, keeps_checks: bool) -> None:
+        for facts in self.inputs, self.read_to, self.matched, self.used_topics, self.reading_groups, self.sought_groups:
+            facts.clear()
+        for check in self.take_checks(None):
+            # After a reset, a queued record can still arrive. After a restore, old records are back anyway.
+            if keeps_checks and check.stage is not Stage.AFTER_RESET:
+                self.add_check(check._replace(stage=Stage.AFTER_RESET))
+        self.reset_ms = began_ms
 
 
 def _forget_topic(offsets: dict[TopicPartition, int], topic: str) -> None:
@@ -126,4 +157,5 @@ def _forget_topic(offsets: dict[TopicPartition, int], topic: str) -> None:
 def keep_check(cluster: ControlledCluster, check: AbsenceCheck) -> None:
     """Keep a check that has just passed, unless the test holds requests back, and so expects records to come late."""
     if not cluster.disturbed and not any(rule.do in _HOLDING_ACTIONS for rule in cluster.fault_rules):
-        cluster.singleton(Ledger).add_check(check._replace(time_ms=cluster.clock.time_ms()))
+        ledger, now_ms = cluster.singleton(Ledger), cluster.clock.time_ms()
+        ledger.add_check(check._replace(time_ms=now_ms, test_began_ms=ledger.began_ms or now_ms))

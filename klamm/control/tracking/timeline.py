@@ -247,4 +247,7 @@ async def note(
         event=Event.ENDED if has_ended else event,
     )
     timeline.entries.append(entry)
-    return {"time": entry.time, "kind": entry.kind, "text": entry.text}
+    result: results.TimelineEntry = {"time": entry.time, "kind": entry.kind, "text": entry.text}
+    if ending:
+        result["ended"] = ending.removeprefix(ENDED_INTRO)
+    return result

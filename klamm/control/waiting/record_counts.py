@@ -53,7 +53,7 @@ async def _await_count(call: ControlCall, topic: str, index: int | None, count: 
             raise NotYet(reason, {"topic": topic, "records": so_far.records})
 
     await call.retry(attempt)
-    call.cluster.singleton(Ledger).read_to.update(so_far.positions)
+    call.cluster.singleton(Ledger).add_counted(so_far.positions)
     return so_far
 
 

@@ -642,9 +642,11 @@ public abstract class Controls {
             applied(name, arguments, result);
             return result;
         } catch (ControlException error) {
-            Map<String, Object> untyped = new LinkedHashMap<>(arguments);
-            if (untyped.remove("types") != null && ("" + error.getMessage()).contains("has no argument 'types'")) {
-                return send(name, untyped, onWarning); // klamm 0.5 lacks it
+            for (String newer : List.of("types", "checks_absence")) { // klamm 0.5 lacks these
+                Map<String, Object> rest = new LinkedHashMap<>(arguments);
+                if (rest.remove(newer) != null && ("" + error.getMessage()).contains("no argument '" + newer + "'")) {
+                    return send(name, rest, onWarning);
+                }
             }
             if (error.status() == HttpURLConnection.HTTP_CLIENT_TIMEOUT) {
                 applied(name, arguments, null);

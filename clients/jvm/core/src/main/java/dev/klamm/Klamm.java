@@ -281,7 +281,7 @@ public class Klamm extends Controls implements AutoCloseable {
         if (result != null) {
             causedFailures.removeIf(failure -> failure.isOverAfter(name, arguments));
             if (name.equals("wait") && arguments.get("max_records") != null
-                    || name.equals("records") && result.equals(List.of())) {
+                    || name.equals("records") && (result.equals(List.of()) || arguments.containsKey("checks_absence"))) {
                 checkedTopics.add(String.valueOf(arguments.get("topic")));
             } else if (name.equals("reset") || name.equals("restore")) {
                 checkedTopics.clear(); // these repeat the checks themselves
@@ -304,8 +304,8 @@ public class Klamm extends Controls implements AutoCloseable {
             for (String topic : topics) {
                 // The second limit is for a process that is frozen, and so cannot time out.
                 var outcome = new CompletableFuture<>().orTimeout(2 * RECHECK_TIMEOUT.toSeconds(), TimeUnit.SECONDS);
-                Supervisor.interruptibly(
-                        () -> within(RECHECK_TIMEOUT).send("recheck", Map.of("topic", topic), onWarning), outcome);
+                Map<String, Object> arguments = Map.of("topic", topic, "forgets", !hasPassed);
+                Supervisor.interruptibly(() -> within(RECHECK_TIMEOUT).send("recheck", arguments, onWarning), outcome);
             }
         } catch (RuntimeException unavailable) {
             // The cluster has stopped, has an outage, or is older than this package.

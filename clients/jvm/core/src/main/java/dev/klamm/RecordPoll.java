@@ -13,8 +13,6 @@ import java.util.function.Predicate;
 /** Waits for the records that a test's predicate accepts. The predicate runs in the test, so this polls the cluster. */
 final class RecordPoll {
     private static final long POLL_NANOS = Duration.ofMillis(20).toNanos();
-    /** The cluster adds the applications that have ended to the note of a timeout, after these words. */
-    private static final String ENDED_INTRO = "; note that ";
 
     private final Controls controls;
     private final Map<String, Object> reading;
@@ -24,8 +22,9 @@ final class RecordPoll {
 
     RecordPoll(Controls controls, Map<String, Object> arguments) {
         this.controls = controls;
-        reading = Json.with(arguments, "count", 0);
         wanted = (Integer) arguments.getOrDefault("count", 1);
+        Map<String, Object> unwaiting = Json.with(arguments, "count", 0);
+        reading = wanted == 0 ? Json.with(unwaiting, "checks_absence", true) : unwaiting;
     }
 
     List<Map<String, Object>> await(Predicate<Map<String, Object>> predicate) {
@@ -88,10 +87,9 @@ final class RecordPoll {
         String seconds = BigDecimal.valueOf(controls.timeout("records").toMillis(), 3).stripTrailingZeros()
                 .toPlainString();
         String message = "records timed out after " + seconds + " s: " + (missingTopic == null ? reason : missingTopic);
-        String noted = Json.string(controls.call("note", "text", Json.wellFormed(message), "topic", topic), "text");
+        Map<String, Object> noted = controls.call("note", "text", Json.wellFormed(message), "topic", topic);
         var timeout = new ControlException(message, 408, Json.of("topic", topic, "records", count));
-        if (noted.contains(ENDED_INTRO)) { // tests compare the message, so this only shows in the stack trace
-            String ended = noted.substring(noted.lastIndexOf(ENDED_INTRO) + ENDED_INTRO.length());
+        if (noted.get("ended") instanceof String ended) { // tests compare the message, so only the stack trace has this
             timeout.addSuppressed(new ApplicationException(ended));
         }
         return timeout;

@@ -68,7 +68,8 @@ class TestEndTest {
 
         @Test
         void cCheckIsTooEarly() {
-            klamm.checkMaxRecords("dead", 0);
+            klamm.produce("dead", "tea");
+            klamm.records(RecordQuery.of("dead").count(0), record -> false);
             writeLate(klamm, "dead");
         }
 
