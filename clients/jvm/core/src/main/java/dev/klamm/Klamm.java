@@ -281,7 +281,8 @@ public class Klamm extends Controls implements AutoCloseable {
         if (result != null) {
             causedFailures.removeIf(failure -> failure.isOverAfter(name, arguments));
             if (name.equals("wait") && arguments.get("max_records") != null
-                    || name.equals("records") && (result.equals(List.of()) || arguments.containsKey("checks_absence"))) {
+                    || name.equals("records") && result.equals(List.of())
+                    || arguments.containsKey("checks_absence")) {
                 checkedTopics.add(String.valueOf(arguments.get("topic")));
             } else if (name.equals("reset") || name.equals("restore")) {
                 checkedTopics.clear(); // these repeat the checks themselves
