@@ -17,8 +17,8 @@ func (c *Cluster) trackAbsence(control string, args Args, body []byte) {
 	isCheck := (control == "wait" && args["max_records"] != nil) || isEmpty || args["checks_absence"] != nil
 	if topic, _ := args["topic"].(string); isCheck && !slices.Contains(c.checkedTopics, topic) {
 		c.checkedTopics = append(c.checkedTopics, topic)
-	} else if control == "reset" || control == "restore" {
-		c.checkedTopics = nil // these repeat the checks themselves
+	} else if control == "restore" {
+		c.checkedTopics = nil // it repeats the checks itself, and drops them
 	}
 }
 

@@ -51,7 +51,7 @@ func TestWarningsCanFailTheirTest(t *testing.T) {
 	contains(t, failuresOf(t, c, func() {
 		must(c.FindRecords(ctx, "dead", klamm.Query{Count: klamm.NoWait}, func(klamm.Record) bool { return false }))
 		writeLate(c, "dead")
-	}), "no record that a predicate accepts")
+	}), "with a predicate")
 
 	failed := &recorder{TB: t, failed: true}
 	c.Watch(failed)

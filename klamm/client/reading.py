@@ -14,6 +14,7 @@ from klamm.client.offsets import EARLIEST, list_offsets
 from klamm.client.operation import Backoff, FindLeaders, Offload, Operation
 from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, LeaderRequest, is_retried, send_once, send_to_leaders
 from klamm.kproto import errors, records
+from klamm.kproto.batch_header import LOG_APPEND_TIME
 from klamm.kproto.compression import CompressionError, DecompressedTooLarge
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.fetch import FetchRequest
@@ -265,6 +266,8 @@ class Reader:
         """
         self._topic_ids: dict[str, bytes] = {}
         self._batches: deque[tuple[TopicPartition, Iterator[tuple[Batch, str | None]]]] = deque()
+        self.has_producer_times = False
+        """Whether records get their producer's timestamp even in a topic with `LogAppendTime`."""
         self._open: _OpenBatch | None = None
         self._damage: CorruptBatch | CompressionError | None = None
         """The error for the next `read`, if the last one has returned the records before a damaged batch."""
@@ -357,6 +360,8 @@ class Reader:
             if partition in self._unfinished:
                 for batch, state in batches:
                     if not batch.is_control and state != ABORTED:
+                        if self.has_producer_times:  # the broker has only added its own time to the batch's header
+                            batch = batch._replace(attributes=batch.attributes & ~LOG_APPEND_TIME)
                         cursor = yield from open_cursor(batch)
                         return _OpenBatch(partition, batch, cursor)
                     self._advance(partition, batch.next_offset)

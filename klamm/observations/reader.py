@@ -30,8 +30,7 @@ class BatchRow(NamedTuple):
     """The batch that a Produce request has for a partition.
 
     `records` is None if the batch has no valid header. `offset` and `timestamp_ms` belong to the first record, and
-    `offset` is -1 unless the response shows a success. `created_ms` is the producer's own timestamp, which differs from
-    `timestamp_ms` in a topic with `LogAppendTime`.
+    `offset` is -1 unless the response shows a success.
     """
 
     topic: str
@@ -41,7 +40,6 @@ class BatchRow(NamedTuple):
     timestamp_ms: int = -1
     producer_id: int = -1
     is_transactional: bool = False
-    created_ms: int = -1
 
 
 class FetchRow(NamedTuple):
@@ -283,8 +281,7 @@ def _batch(partition: TopicPartition, records: RecordBytes, result: Any) -> Batc
         offset = result.base_offset
         if result.log_append_time_ms >= 0:
             timestamp_ms = result.log_append_time_ms
-    count, created_ms = header.record_count, header.base_timestamp
-    return BatchRow(*partition, count, offset, timestamp_ms, header.producer_id, header.is_transactional, created_ms)
+    return BatchRow(*partition, header.record_count, offset, timestamp_ms, header.producer_id, header.is_transactional)
 
 
 def _end_of(records: RecordBytes) -> int:

@@ -65,6 +65,12 @@ class FromTuple(list[Any]):
     """A list that a test has passed as a tuple."""
 
 
+class FromBase64(bytes):
+    """Bytes that a package has sent as the JSON string `text`, which is what a string field then holds."""
+
+    text: str
+
+
 class ObjectWithBytes(dict[str, Any]):
     """An object in which a package has sent bytes as base64. `native` has the bytes, for Avro and Protobuf."""
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Any
 
-from klamm.schemas.exact_json import FromObject, ListWithBytes, ObjectWithBytes
+from klamm.schemas.exact_json import FromBase64, FromObject, ListWithBytes, ObjectWithBytes
 from klamm.schemas.record_json import PARTS, from_base64
 
 
@@ -20,7 +20,7 @@ def with_types(arguments: dict[str, Any], types: object) -> dict[str, Any]:
     if not isinstance(types, dict) or types.keys() - {"times", "bytes"} or not all(map(_is_strings, types.values())):
         raise ValueError('types must be such as {"times": ["2026-03-04T12:00:00Z"], "bytes": ["/w=="]}')
     times = {text: _time(text) for text in types.get("times", ())}
-    binary = {text: from_base64(text) for text in types.get("bytes", ())}
+    binary = {text: _bytes(text) for text in types.get("bytes", ())}
 
     def as_time(item: Any) -> Any:
         return times.get(item, item) if isinstance(item, str) else item
@@ -56,6 +56,12 @@ def with_types(arguments: dict[str, Any], types: object) -> dict[str, Any]:
 
 def _is_strings(items: object) -> bool:
     return isinstance(items, list) and all(isinstance(item, str) for item in items)
+
+
+def _bytes(text: str) -> bytes:
+    data = FromBase64(from_base64(text))
+    data.text = text
+    return data
 
 
 def _time(text: str) -> str:

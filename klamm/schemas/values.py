@@ -6,7 +6,6 @@ import math
 import reprlib
 import struct
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Any, Final, Protocol, TypeVar
 
 from klamm.schemas.exact_json import ListWithBytes, Number, ObjectWithBytes, decimal_of
@@ -146,15 +145,6 @@ def shown_real(number: float, *, is_single: bool) -> float | str:
         if abs(short) <= 3.4028235e38 and _FLOAT.pack(short) == _FLOAT.pack(number):
             return short
     return number
-
-
-def matches_in_either_form(matches: Callable[[Any], bool], wanted: Any) -> bool:
-    """Compare a filter like `with_native_bytes`, and also by its base64, which a union can hold as a string."""
-    if with_native_bytes(matches, wanted):
-        return True
-    with suppress(MismatchError):
-        return isinstance(wanted, ObjectWithBytes | ListWithBytes) and matches(wanted)
-    return False
 
 
 def with_native_bytes(use: Callable[[Any], _T], value: Any) -> _T:

@@ -174,8 +174,8 @@ def deliver_at(cluster, timestamp, topic="orders-dlq"):
 @pytest.mark.parametrize(
     ("steps", "too_early"),
     [
-        (["reset"], 1), (["recheck", "reset"], 1),
-        (["reset", "reset"], 0), (["reset", "recheck"], 0), (["recheck", "recheck"], 0),
+        (["reset"], 1), (["recheck", "reset"], 1), (["reset", "recheck"], 1),
+        (["reset", "reset"], 0), (["reset", "events", "recheck"], 0), (["recheck", "recheck"], 0),
     ],
     ids=str,
 )  # fmt: skip
@@ -202,7 +202,7 @@ def test_the_next_test_may_write_old_events(cluster):
     assert cluster.recheck()["too_early"] == 0
 
 
-@pytest.mark.parametrize("cause", ["produce", "client", "read"])
+@pytest.mark.parametrize("cause", ["produce", "client", "read", "fetched"])
 def test_the_next_test_may_expect_output_with_an_old_timestamp(cluster, cause):
     began_ms = check_after_input(cluster)
     cluster.reset()
@@ -213,6 +213,8 @@ def test_the_next_test_may_expect_output_with_an_old_timestamp(cluster, cause):
     deliver_at(cluster, began_ms)
     if cause == "read":
         cluster.records("orders-dlq", count=1)
+    elif cause == "fetched":
+        read_with_a_consumer(cluster)
     assert cluster.recheck()["too_early"] == 0
 
 
@@ -223,14 +225,23 @@ def test_a_predicate_on_a_topic_with_other_records(cluster, count, too_early):
     deliver(cluster, "orders")
     with shown() as texts:
         cluster.recheck()
-    assert ["no record that a predicate accepts" in text for text in texts] == [True] * too_early
+    assert ["with a predicate" in text for text in texts] == [True] * too_early
+
+
+def test_polling_with_a_predicate_leaves_one_check(cluster):
+    for _ in range(3):
+        produce(cluster, "orders", "tea")
+        cluster.records("orders", where=lambda record: False, count=0)
+    assert cluster.recheck()["checks"] == 1
 
 
 @pytest.mark.parametrize(("age_ms", "too_early"), [(60_000, 1), (-1000, 0)])
 def test_a_topic_whose_broker_sets_the_timestamps(cluster, age_ms, too_early):
     cluster.create_topic("stamped", config={"message.timestamp.type": "LogAppendTime"})
-    cluster.wait(topic="stamped", max_records=0)
-    deliver(cluster, "stamped", age_ms=age_ms)
+    cluster.wait(topic="stamped", max_records=1)
+    with producer_of(cluster) as producer:
+        for value in "tea", "milk":  # one batch
+            producer.produce("stamped", value, timestamp=time.time_ns() // 10**6 - age_ms)
     with shown():
         assert cluster.recheck()["too_early"] == too_early
 

@@ -63,3 +63,11 @@ def test_bytes_are_found_in_a_string_field_of_one_of_several_event_types(cluster
     post(f"{cluster.control_url}/control/produce", value={"e": {"f": "aGk=", "a": 1}}, value_schema="latest", **common)
     where = {"value": {"e": {"f": "aGk="}}}
     assert len(post(f"{cluster.control_url}/control/records", where=where, count=0, **common)) == 1
+
+
+def test_bytes_are_not_found_in_a_bytes_field_that_holds_their_base64(cluster):
+    schema = {"type": "record", "name": "R", "fields": [{"name": "f", "type": "bytes"}]}
+    post(f"{cluster.registry_url}/subjects/twice-value/versions", schema=json.dumps(schema))
+    cluster.produce("twice", {"f": b"aGk="}, value_schema="latest")
+    query = {"topic": "twice", "types": {"bytes": ["aGk="]}, "where": {"value": {"f": "aGk="}}, "count": 0}
+    assert post(f"{cluster.control_url}/control/records", **query) == []

@@ -18,7 +18,7 @@ class AbsenceChecks {
    * @param {{ length?: number }} result
    */
   track(cluster, { name, args }, result) {
-    if (name === "reset" || name === "restore") this.#topics.delete(cluster); // these repeat the checks themselves
+    if (name === "restore") this.#topics.delete(cluster); // it repeats the checks itself, and drops them
     const isMaximum = name === "wait" && (args.max_records ?? null) !== null;
     const isAbsence = name === "records" && (result.length === 0 || args.checks_absence);
     if (isMaximum || isAbsence) this.#topics.set(cluster, (this.#topics.get(cluster) ?? new Set()).add(args.topic));

@@ -1,6 +1,7 @@
 // What happens at the end of a test: checks are repeated, an outage ends, and warnings can fail it.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
+import net from "node:net";
 import { after, test } from "node:test";
 import { attach, start } from "klamm";
 import { watcherOf } from "../lib/watcher.js";
@@ -60,7 +61,17 @@ test("a check with a predicate is repeated although its topic has records", asyn
   await attached.produce("other", "tea");
   assert.deepEqual(await attached.records("other", { where: () => false, count: 0, ...slow }), []);
   await writeLate(cluster, "other");
-  assert.match(await warningsOf(t, () => attached.stop()), /no record that a predicate accepts/);
+  assert.match(await warningsOf(t, () => attached.stop()), /with a predicate/);
+});
+
+test("a failed test leaves no check, even after a reset", async (t) => {
+  await cluster.reset(slow);
+  const running = watcherOf().begin(() => undefined);
+  await cluster.wait({ topic: "dead", maxRecords: 0, ...slow });
+  await cluster.reset(slow);
+  const { mock } = t.mock.method(net.Socket.prototype, "write");
+  await watcherOf().end(running, "failed");
+  assert.match(mock.calls.map((call) => call.arguments[0]).join(""), /"topic":"dead","forgets":true/);
 });
 
 test("only a test that has passed leaves its outage, even if it is a subtest", async () => {

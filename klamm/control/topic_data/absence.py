@@ -42,10 +42,11 @@ _LONG_POLL_MAX_MS: Final = 10_000
 
 async def recheck(call: ControlCall, *, topic: str | None, forgets: bool = False) -> results.Rechecked:
     """Repeat the checks. With `forgets` they end here, so that a failed test's checks cannot fail a later one."""
-    checks = call.cluster.singleton(Ledger).take_checks(topic)
+    ledger = call.cluster.singleton(Ledger)
     # An application that several tests share is not stopped, and delivers its queue in its own time. So a check is
-    # repeated once more, at the end of the next test.
-    return await _repeat_all(call, checks, kept=() if forgets else (Stage.TEST_RUNS,))
+    # repeated once more, for a later test. That has not begun if a fixture has only just reset the cluster.
+    kept = (Stage.TEST_RUNS, Stage.AFTER_RESET) if ledger.is_unused_since_reset else (Stage.TEST_RUNS,)
+    return await _repeat_all(call, ledger.take_checks(topic), kept=() if forgets else kept)
 
 
 async def recheck_before_reset(call: ControlCall) -> None:
@@ -70,7 +71,8 @@ async def _repeat_all(call: ControlCall, checks: list[AbsenceCheck], kept: tuple
                     result["too_early"] += bool(attempt.hints)
                     call.hints += [text for text in attempt.hints if text not in call.hints]
                     if not attempt.hints and check.stage in kept:
-                        call.cluster.singleton(Ledger).add_check(check._replace(stage=Stage.REPEATED))
+                        stage = Stage.REPEATED if check.stage is Stage.TEST_RUNS else check.stage
+                        call.cluster.singleton(Ledger).add_check(check._replace(stage=stage))
     return result
 
 
@@ -83,24 +85,22 @@ async def _repeat(call: ControlCall, check: AbsenceCheck) -> None:
         return
     is_unchanged = await call.run_on_any_broker(_has_same_ends, check.positions)
     arrived = [] if is_unchanged else await _arrived_since(call, check)
-    if arrived:
-        batches = await _batches_since(call, check.time_ms)
-        missed = missed_records(check, _with_creation_times(arrived, batches))
-        if missed and not await _are_expected(call, check, arrived, batches):
+    if missed := missed_records(check, arrived):
+        if not await _are_expected(call, check, arrived, await _batches_since(call, check.time_ms)):
             call.hints.append(_explanation(check, missed))
-    elif not any(check.positions.values()):
+    elif not arrived and not any(check.positions.values()):
         await _hint_at_automatic_twin(call, check.topic)
 
 
 async def _repeat_after_reset(call: ControlCall, check: AbsenceCheck) -> None:
-    from klamm.control.topic_data.records import first_records_of_time
+    from klamm.control.topic_data.records import records_created_during_test
 
-    missed = missed_records(check, await call.run_on_any_broker(first_records_of_time, check))
-    if not missed or any(map(call.cluster.singleton(Ledger).has_returned, missed)):
+    missed = missed_records(check, await call.run_on_any_broker(records_created_during_test, check))
+    if not missed or await _are_expected(call, check, missed, ()):
         return
     # The next test can have written input with an old timestamp, which its application copies.
     batches = await _batches_since(call, check.time_ms)
-    if not any(batch.topic != check.topic and batch.created_ms < check.time_ms for batch in batches):
+    if not any(batch.topic != check.topic and batch.timestamp_ms < check.time_ms for batch in batches):
         call.hints.append(_explanation(check, missed))
 
 
@@ -124,15 +124,6 @@ async def _batches_since(call: ControlCall, since_ms: int) -> list[BatchRow]:
 
     requests = (await logged(call, "Produce", since_ms))[:_COMPARED_MAX]
     return [batch for request in requests for batch in request.content.batches if batch.offset >= 0]
-
-
-def _with_creation_times(records: Sequence[results.Record], batches: Sequence[BatchRow]) -> list[results.Record]:
-    """Give each batch's first record the timestamp that its producer has sent, which `LogAppendTime` replaces."""
-    created = {(each.topic, each.partition, each.offset): each.created_ms for each in batches if each.created_ms >= 0}
-    return [
-        record._replace(timestamp=created.get((record.topic, record.partition, record.offset), record.timestamp))
-        for record in records
-    ]
 
 
 def missed_records(check: AbsenceCheck, arrived: Sequence[results.Record]) -> list[results.Record]:
@@ -189,13 +180,14 @@ def _automatic_names(context: NodeContext) -> set[str]:
 def _explanation(check: AbsenceCheck, missed: Sequence[results.Record]) -> str:
     first = missed[0]
     kind = "record" if check.where is None else "matching record"
-    has_predicate = check.control == "records" and check.most > 0
-    claim = "no record that a predicate accepts" if has_predicate else _at_most(check.most, kind)
+    claim = f"that topic {check.topic} has {_at_most(check.most, kind)}"
+    if check.has_predicate:
+        claim = f"of topic {check.topic} with a predicate and count=0"
     which = "the" if check.stage is Stage.TEST_RUNS else "an earlier"
     when = "after the reset" if check.stage is Stage.AFTER_RESET else "afterwards"
-    order = "" if check.where is None and not has_predicate else "first "
+    order = "" if check.where is None and not check.has_predicate else "first "
     return (
-        f"{check.control}: {which} check that topic {check.topic} has {claim} has returned "
+        f"{check.control}: {which} check {claim} has returned "
         f"too early. {counted(len(missed), kind)} with an earlier timestamp arrived {when}; offset {first.offset} in "
         f"{first.topic}-{first.partition} has the value {first.value!r:.100}. To fail on late records, {order}hold the "
         "topic's count with wait, max_records and during"

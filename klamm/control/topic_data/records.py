@@ -10,7 +10,7 @@ from itertools import groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.client.reading import BULK_STEP, Consumed, Reader
+from klamm.client.reading import BULK_STEP, SHORT_STEP, Consumed, Reader
 from klamm.client.routing import find_topic
 from klamm.control.call import ControlCall
 from klamm.control.catching_up import scopes
@@ -36,7 +36,8 @@ if TYPE_CHECKING:
 
 _SURVEY_S: Final = 1.0
 """How long after the deadline the facts about an empty result may be gathered."""
-_AFTER_RESET_MAX: Final = 1000
+_LATE_MAX: Final = 1000
+"""How many records are read to repeat a check. A queued record is among the first, and reading all would be slow."""
 
 
 class _Query(NamedTuple):
@@ -44,6 +45,7 @@ class _Query(NamedTuple):
     partition: int | None
     decode: Decoding
     where: Mapping[str, Any] | None
+    is_recheck: bool = False
 
 
 class _Progress(NamedTuple):
@@ -66,7 +68,7 @@ async def records(
     where: Mapping[str, Any] | None,
     checks_absence: bool = False,
 ) -> list[Record] | list[DecodedRecord]:
-    """List the records. `checks_absence` says that the test's predicate is expected to accept none of them."""
+    """List the records. `checks_absence` says that the test applies a predicate to them, and waits for no more."""
     wanted = int(where is not None) if count is None else count
     if where is not None and partition not in (None, where.get("partition", partition)):
         raise ControlError(BAD_ARGUMENT, f"no record is in both partition {partition} and {where['partition']}")
@@ -167,22 +169,23 @@ def schemas_of(context: NodeContext, subject: str = "decode") -> Schemas:
 
 
 def records_after(context: NodeContext, check: AbsenceCheck) -> Work[list[Record]]:
-    """Return the matching records that have arrived since a check. This does not wait for a missing leader."""
-    query = _Query(check.topic, check.partition, False, check.where)
+    """Return the matches among the first records that have arrived since a check, with their producers' timestamps.
+
+    This does not wait for a missing leader.
+    """
+    query = _Query(check.topic, check.partition, False, check.where, is_recheck=True)
     _, rows = yield from _read(context.retrying_for(0), query, _Progress(check.topic_id, check.positions))
     return [record for _, of_partition in sorted(rows.items()) for record in of_partition]
 
 
-def first_records_of_time(context: NodeContext, check: AbsenceCheck) -> Work[Sequence[Record]]:
-    """Return the matching records that were made during a check's test, among the first ones after a reset.
-
-    A queued record arrives at the start of the next test. Reading all of that test's records would slow it down.
-    """
+def records_created_during_test(context: NodeContext, check: AbsenceCheck) -> Work[Sequence[Record]]:
+    """Return the matching records that were made during a check's test, among the first ones after a reset."""
     context = context.retrying_for(0)
     partitions = yield from existing_partitions(context, check.topic, check.partition)
     reader = yield from context.run(committed_reader(dict.fromkeys(partitions, 0)))
+    reader.has_producer_times = True
     read: list[Record] = []
-    while not reader.is_done and len(read) < _AFTER_RESET_MAX:
+    while not reader.is_done and len(read) < _LATE_MAX:
         read += _as_results((yield from context.run(reader.read(1))))
         yield
     of_time = [record for record in read if check.test_began_ms <= record.timestamp < check.time_ms]
@@ -203,14 +206,15 @@ def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[
     topic_id = (yield from context.run(find_topic(query.topic))).topic_id
     _, positions, count, last, blind = before if topic_id == before.topic_id else _Progress()
     starts = {each: positions.get(each, 0) for each in partitions}
-    reader = yield from context.run(committed_reader(starts, BULK_STEP))
+    reader = yield from context.run(committed_reader(starts, SHORT_STEP if query.is_recheck else BULK_STEP))
+    reader.has_producer_times = query.is_recheck
     matcher = None
     if query.where:
         from klamm.control.record_filter import BlindSpots, Matcher
 
         matcher = Matcher(schemas, query.where, blind or BlindSpots())
     rows = defaultdict[int, list[Any]](list)
-    while not reader.is_done:
+    while not reader.is_done and not (query.is_recheck and count >= _LATE_MAX):
         read = _as_results((yield from context.run(reader.read(1))))
         if read:
             count += len(read)

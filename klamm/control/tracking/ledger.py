@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
 
 _HOLDING_ACTIONS: Final = ("hold", "delay", "throttle", "run")
+_ENDING_CONTROLS: Final = ("recheck", "report", "note", "clear")
 _CHECKS_MAX: Final = 1000
 """A limit for a cluster whose tests never repeat their checks. The oldest check is dropped first."""
 
@@ -50,6 +51,11 @@ class AbsenceCheck(NamedTuple):
     test_began_ms: int = 0
     stage: Stage = Stage.TEST_RUNS
 
+    @property
+    def has_predicate(self) -> bool:
+        """Whether the test has applied its own predicate to `found` records, so that any further one may match."""
+        return self.control == "records" and self.found > 0
+
 
 class Ledger:
     """A cluster's singleton."""
@@ -69,6 +75,8 @@ class Ledger:
         """The groups that `seek` has moved."""
         self.reset_ms = 0
         """When the last reset or restore began, or 0."""
+        self.is_unused_since_reset = False
+        """Whether only the controls that end a test have run since the last reset."""
         self._first_control_ms = 0
         self._checks: dict[object, AbsenceCheck] = {}
 
@@ -79,7 +87,8 @@ class Ledger:
 
     def add_check(self, check: AbsenceCheck) -> None:
         """Keep a check until `take_checks`. It replaces an earlier call with the same arguments."""
-        self._checks[check.topic, check.partition, repr(check.where), check.most] = check
+        most = 0 if check.has_predicate else check.most  # a test that polls a growing topic repeats one call
+        self._checks[check.topic, check.partition, repr(check.where), most] = check
         if len(self._checks) > _CHECKS_MAX:
             del self._checks[next(iter(self._checks))]
 
@@ -118,6 +127,7 @@ class Ledger:
     def add_control(self, name: str, arguments: Mapping[str, Any], result: Any, began_ms: int) -> None:
         """Record the effect of a control that has succeeded."""
         self._first_control_ms = self._first_control_ms or began_ms
+        self.is_unused_since_reset = name == "reset" or (self.is_unused_since_reset and name in _ENDING_CONTROLS)
         if name in ("produce", "end_transaction", "seek"):  # the test has given the application a reason to write
             self.take_checks(arguments.get("topic"))
             self._checks = {key: check for key, check in self._checks.items() if check.stage is Stage.AFTER_RESET}

@@ -12,7 +12,7 @@ from klamm.schemas.avro.from_json import FromJson, Reading, fitting, named_branc
 from klamm.schemas.avro.from_python import FromPython, as_confluent_writes, has_type_of, tuple_reading
 from klamm.schemas.avro.schema import AvroSchema
 from klamm.schemas.budget import spend
-from klamm.schemas.exact_json import FromDecimal, FromObject
+from klamm.schemas.exact_json import FromBase64, FromDecimal, FromObject
 from klamm.schemas.json_matching import json_matches
 from klamm.schemas.values import MismatchError, expected, is_same_scalar
 
@@ -25,6 +25,10 @@ class Matcher:
 
     def matches(self, schema: AvroSchema, shown: Any, wanted: Any) -> bool:
         spend()
+        if isinstance(wanted, FromBase64):
+            branch, value = _stored_reading(schema, shown) if schema.type_name == "union" else (schema, shown)
+            if branch.type_name == "string":
+                return bool(value == wanted.text)
         plain = self._wanted.plain_if_fitting(schema, wanted)
         if plain is not wanted and self.matches(schema, shown, plain):
             return True

@@ -26,7 +26,7 @@ from klamm.schemas.avro.from_python import CuttingTimes
 from klamm.schemas.avro.matching import Matcher
 from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
-from klamm.schemas.values import MismatchError, matches_in_either_form, shown_real, with_native_bytes
+from klamm.schemas.values import MismatchError, shown_real, with_native_bytes
 
 _CONTAINERS_PER_CALL: Final = 50
 """How deeply arrays, maps and unions are nested in one call of fastavro."""
@@ -89,7 +89,7 @@ class AvroCodec:
 
     def matches(self, data: bytes, wanted: Any) -> bool:
         shown = self.read(data, is_readable=True)
-        return matches_in_either_form(lambda form: Matcher().matches(self._schema, shown, form), wanted)
+        return with_native_bytes(lambda form: Matcher().matches(self._schema, shown, form), wanted)
 
     def check_filter(self, wanted: Any) -> None:
         with_native_bytes(lambda form: Matcher().check(self._schema, form), wanted)

@@ -284,8 +284,8 @@ public class Klamm extends Controls implements AutoCloseable {
                     || name.equals("records") && result.equals(List.of())
                     || arguments.containsKey("checks_absence")) {
                 checkedTopics.add(String.valueOf(arguments.get("topic")));
-            } else if (name.equals("reset") || name.equals("restore")) {
-                checkedTopics.clear(); // these repeat the checks themselves
+            } else if (name.equals("restore")) {
+                checkedTopics.clear(); // it repeats the checks itself, and drops them
             }
         }
         Failure.of(this, name, arguments).ifPresent(this::caused);
