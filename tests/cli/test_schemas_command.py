@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from compat.features.commands.in_process import klamm
-from klamm.cli.commands import schema_text
+from klamm.schemas.files import text as schema_text
 from klamm.system.command_lines import split_command
 from klamm.testing import Cluster
 

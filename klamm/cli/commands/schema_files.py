@@ -11,10 +11,10 @@ import os
 from graphlib import CycleError, TopologicalSorter
 from typing import Any, Final
 
-from klamm.cli.commands.proto_imports import find_import, imports_of, include_folders
 from klamm.cli.commands.registry_client import RegistryClient, subject_path
-from klamm.cli.commands.schema_text import read_schema
 from klamm.cli.connecting import report
+from klamm.schemas.files.proto_imports import find_import, imports_of, include_folders
+from klamm.schemas.files.text import read_schema
 from klamm.schemas.lookup import NoSchemaError
 from klamm.system.command_lines import join_command
 from klamm.tuples import NamedTuple

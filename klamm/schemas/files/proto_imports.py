@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from klamm.cli.commands.schema_text import COMMENT, STRING
+from klamm.schemas.files.text import COMMENT, STRING
 from klamm.schemas.protobuf.strings import unescaped
 
 _GAP: Final = rf"(?:\s++|{COMMENT})*+"
