@@ -9,6 +9,7 @@ Everything else follows from these declarations: the methods of `Cluster` and `C
 from __future__ import annotations
 
 import inspect
+import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import wraps
@@ -52,7 +53,7 @@ RecordHeaders: TypeAlias = Mapping[str, RecordData] | Sequence[tuple[str, Record
 """Headers by name, or as (name, value) pairs if a name is repeated."""
 RecordFilter: TypeAlias = RecordFields | Callable[[Any], object]
 """The fields that a record must have, such as `{"value": {"status": "paid"}}`, or a function that gets the record."""
-SchemaChoice: TypeAlias = str | int | Mapping[str, str | int]
+SchemaChoice: TypeAlias = str | int | Mapping[str, str | int] | os.PathLike[str]
 """A registered schema: "latest", a subject, an id, or a selector such as `{"subject": "shop", "version": 2}`."""
 Timestamp: TypeAlias = "int | str | datetime"
 """Milliseconds since the epoch, a datetime, or a string such as "2026-12-24T18:00:00Z"."""
@@ -302,7 +303,8 @@ class Controls(ABC, Generic[FaultHandle]):
             records: Instead of `value`, several records that each have their own fields, such as `key` and `value`.
                 The other arguments are the defaults for those fields.
             key_schema: Serialize the key with this schema of the Schema Registry.
-            value_schema: Serialize the value with this schema of the Schema Registry.
+            value_schema: Serialize the value with this schema of the Schema Registry. In Python, either schema can also
+                be the `Path` of a file, which is registered first.
             serialize: If false, write the value unchanged after the id of `value_schema`, so that it need not match
                 the schema.
             transaction: Write the records in a transaction, and leave it in this state. The marker of a committed or

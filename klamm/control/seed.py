@@ -10,6 +10,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
+    from klamm.schemas.files.loading import LoadedSchema
 
 _FORM: Final = "NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]], such as orders:6"
 _GROUP_TYPES: Final = ("classic", "consumer", "share", "streams")
@@ -44,15 +45,15 @@ class NewGroup(NamedTuple):
 class Seed(NamedTuple):
     """The initial content of a cluster.
 
-    `schemas` has (subject, request body) pairs in the order of registration. `records` is keyed by topic. A record that
-    uses a schema is kept as a dict in the format of `klamm produce --json`, because it can only be encoded once the
-    schema is registered. If the seed is in JSON Lines, `line_numbers` has the line of each record, by topic,
-    and `guessed_counts` names the topics whose partition count only follows from those lines.
+    `schemas` has each subject with a request body or with files, in the order of registration. `records` is keyed by
+    topic. A record that uses a schema is kept as a dict in the format of `klamm produce --json`, because it can only be
+    encoded once the schema is registered. If the seed is in JSON Lines, `line_numbers` has the line of each record, by
+    topic, and `guessed_counts` names the topics whose partition count only follows from those lines.
     """
 
     topics: Sequence[NewTopic] = ()
     records: Mapping[str, Sequence[NewRecord | dict[str, Any]]] = {}
-    schemas: Sequence[tuple[str, Mapping[str, Any]]] = ()
+    schemas: Sequence[tuple[str, dict[str, Any] | LoadedSchema]] = ()
     line_numbers: Mapping[str, Sequence[int]] = {}
     guessed_counts: Sequence[str] = ()
     groups: Sequence[NewGroup] = ()

@@ -96,10 +96,13 @@ def _without_records(seed: Seed) -> dict[str, object]:
         if replication_factor > 0:
             topic["replication_factor"] = replication_factor
         topics.append(topic)
-    schemas = [
-        {"subject": subject, "type": body["schemaType"], "schema": body["schema"], "references": body["references"]}
-        for subject, body in seed.schemas
-    ]
+    schemas: list[dict[str, object]] = []
+    for subject, schema in seed.schemas:
+        if isinstance(schema, dict):
+            source = {"type": schema["schemaType"], "schema": schema["schema"], "references": schema["references"]}
+        else:
+            source = {"type": schema.kind, "file": schema.files[-1].path, "include": schema.folders}
+        schemas.append({"subject": subject, **source})
     return {"topics": topics, "schemas": schemas, "groups": [group._asdict() for group in seed.groups]}
 
 

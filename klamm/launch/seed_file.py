@@ -19,6 +19,7 @@ from klamm.system.text_files import MIB, decode_leniently, decode_text, read_chu
 
 if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
+    from klamm.schemas.files.loading import LoadedSchema
 
 _SEED_BYTES_MAX: Final = 1024 * MIB
 _JSON_ARRAY: Final = r"""\s*\[\s*(?:[{\]]|(?:"[^"\n]*"|[\w.-]+)\s*,)"""
@@ -41,6 +42,7 @@ _SCHEMA_KEYS: Final = {
     "schema": str | dict | list,
     "file": str | os.PathLike,
     "references": _List,
+    "include": _List,
 }
 _EXPECTED: Final = {str: "a string", int: "a number from 1", Mapping: "a table", _List: "a list"}
 
@@ -186,11 +188,26 @@ def _from_fields(fields: dict[str, Any]) -> NewRecord | dict[str, Any]:
     return line
 
 
-def _schema(number: int, row: Any, folder: str) -> tuple[str, dict[str, Any]]:
+def _schema(number: int, row: Any, folder: str) -> tuple[str, dict[str, Any] | LoadedSchema]:
     _check(row, _SCHEMA_KEYS, f"schema {number}", "subject")
     if ("schema" in row) == ("file" in row):
         raise ValueError(f"schema {number} needs either a schema or a file")
+    kind = (row.get("type") or SCHEMA_TYPES.get(os.path.splitext(row.get("file", ""))[1].lower(), "AVRO")).upper()
+    follows_references = "file" in row and not row.get("references") and kind in SCHEMA_TYPES.values()
+    if follows_references:
+        from klamm.schemas.files.loading import Loader
+
+        included = _included_folders(number, row.get("include", ()), folder)
+        return row["subject"], Loader(included, folder or os.curdir).load(kind, os.path.join(folder, row["file"]))
+    if "include" in row:
+        raise ValueError(f"include of schema {number} has no effect, because it needs a file and excludes references")
     schema = decode_text(read_limited(os.path.join(folder, row["file"]))) if "file" in row else row["schema"]
-    kind = row.get("type") or SCHEMA_TYPES.get(os.path.splitext(row.get("file", ""))[1].lower(), "AVRO")
     text = schema if isinstance(schema, str) else json.dumps(schema, default=str)
-    return row["subject"], {"schemaType": kind.upper(), "schema": text, "references": row.get("references", [])}
+    return row["subject"], {"schemaType": kind, "schema": text, "references": row.get("references", [])}
+
+
+def _included_folders(number: int, names: Sequence[Any], folder: str) -> list[str]:
+    for name in names:
+        if not isinstance(name, str | os.PathLike) or not os.path.isdir(os.path.join(folder, name)):
+            raise ValueError(f"include of schema {number} must be a list of folders, and {name!r:.200} is none")
+    return [os.path.join(folder, name) for name in names]

@@ -244,10 +244,10 @@ class Schemas:
             raise ValueError(f"the schema cannot be used: {codecs}")
         return codecs
 
-    def ask(self, path: str, body: dict[str, Any] | None = None) -> Work[Any]:
-        """Send the registry a GET request, or a POST if `body` is given, and return the response's JSON.
+    def ask(self, path: str, body: dict[str, Any] | None = None, method: str = "") -> Work[Any]:
+        """Send the registry a request, by default a GET or with `body` a POST, and return the response's JSON.
 
-        Responses are cached. Raises NoSchemaError.
+        Responses are cached, so use a `fresh` client to change something. Raises NoSchemaError.
         """
         if self._registry is None:
             raise NoSchemaError("the Schema Registry is off; start the broker with --registry or --http", 503)
@@ -255,7 +255,7 @@ class Schemas:
         key = path, payload
         if key not in self._responses:
             target, _, query = path.partition("?")
-            method = "POST" if payload else "GET"
+            method = method or ("POST" if payload else "GET")
             request = Request(method, target, query, {"content-type": "application/json"}, payload)
             response = yield from waited(self._registry(request))
             if len(self._responses) >= _CACHED_MAX:

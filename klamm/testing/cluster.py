@@ -805,6 +805,9 @@ class Cluster(Controls["testing.Fault"]):
         arguments = {key: list(each) if isinstance(each, lazy) else each for key, each in arguments.items()}
         for watcher in testing.hook.watchers:
             watcher.before_control(self, name, arguments, is_wait=_is_wait(name, arguments))
+        for part in ("key", "value") if name == "produce" else ():
+            if isinstance(path := arguments.get(f"{part}_schema"), os.PathLike):
+                arguments[f"{part}_schema"] = self._register_file(f"{arguments.get('topic')}-{part}", os.fspath(path))
         self._may_have_checks |= name == "records" or arguments.get("max_records") is not None
         run = partial(self._control, name, **arguments)
         if name == "records" and callable(arguments.get("where")):
@@ -881,6 +884,17 @@ class Cluster(Controls["testing.Fault"]):
         for text in result.hints:
             warn(text, may_raise=False)
         return result.result
+
+    def _register_file(self, subject: str, path: str) -> int:
+        """Register a schema file and the files that it refers to, and return its id. Raises ValueError or OSError."""
+        from klamm.control.topic_data.schemas import register_file
+        from klamm.schemas.files.loading import Loader
+        from klamm.schemas.record_json import SCHEMA_TYPES
+
+        if (kind := SCHEMA_TYPES.get(os.path.splitext(path)[1].lower())) is None:
+            raise ValueError(f"the schema file {path} must end in .avsc, .proto or .json")
+        schema_id: int = self._control("report", partial(register_file, subject, Loader().load(kind, path)))
+        return schema_id
 
     def _control_in_fork(self, name: str, /, **arguments: Any) -> Any:
         from klamm.testing import forks

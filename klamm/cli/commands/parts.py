@@ -53,7 +53,7 @@ def add_registry_argument(parser: argparse.ArgumentParser, effect: str) -> None:
 def add_include_argument(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-I", "--proto-path", "--proto_path", action="append", type=not_empty, metavar="FOLDER",
-        help="where to look for Protobuf imports, before the file's folder, the working directory and the registry; "
+        help="where to look for referenced schemas, before the file's folder, the working directory and the registry; "
         "can be repeated",
     )  # fmt: skip
 

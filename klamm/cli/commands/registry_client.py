@@ -5,13 +5,14 @@ from __future__ import annotations
 import argparse
 import time
 from typing import Any, Final
-from urllib.parse import quote
 
 from klamm.cli.client_access import access_from, read_settings
 from klamm.cli.http_access import Url, basic, kafka_authorization, parse_url, send
 from klamm.http.message import Request, Response
 from klamm.kproto.errors import ProtocolError
 from klamm.runtime.steps import run_to_completion
+from klamm.schemas.files.registering import subject_path as subject_path
+from klamm.schemas.files.registering import without_schema_text
 from klamm.schemas.lookup import NoSchemaError, Schemas
 
 _PREFIX: Final = "schema.registry."
@@ -22,10 +23,6 @@ _CACHED_S: Final = 1.0
 
 The time is short, because a schema id can later be reused for another schema, or appear in a new registry context.
 """
-
-
-def subject_path(subject: str) -> str:
-    return f"/subjects/{quote(subject, safe='')}"
 
 
 class RegistryClient:
@@ -65,9 +62,12 @@ class RegistryClient:
             self._schemas, self._since_s = self._schemas.fresh(), time.monotonic()
         return self._schemas
 
-    def ask(self, path: str, body: dict[str, Any] | None = None) -> Any:
-        """Send an uncached GET, or a POST if `body` is given, and return the response's JSON. Raises NoSchemaError."""
-        return run_to_completion(self._schemas.fresh().ask(path, body))
+    def ask(self, path: str, body: dict[str, Any] | None = None, method: str = "") -> Any:
+        """Send an uncached request like `Schemas.ask`, and return the response's JSON. Raises NoSchemaError."""
+        try:
+            return run_to_completion(self._schemas.fresh().ask(path, body, method))
+        except NoSchemaError as error:
+            raise NoSchemaError(without_schema_text(str(error)), error.status) from None
 
     def find(self, path: str, body: dict[str, Any] | None = None) -> Any:
         """Send a request like `ask`, but return None for status 404."""

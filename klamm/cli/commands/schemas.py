@@ -1,4 +1,4 @@
-"""`klamm schemas`: list, show, register and check the schemas of a Schema Registry."""
+"""`klamm schemas`: manage the subjects and schemas of a Schema Registry."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import json
 import os
 import sys
 from collections.abc import Callable
+from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -16,15 +17,17 @@ from klamm.cli.commands.parts import (
     Row,
     add_command,
     add_include_argument,
+    amount,
     count,
     not_empty,
     registry_url,
     show,
 )
 from klamm.cli.commands.registry_choice import connect_registry
-from klamm.cli.commands.registry_client import RegistryClient, subject_path
+from klamm.cli.commands.registry_client import RegistryClient
 from klamm.cli.commands.schema_files import SchemaFiles
 from klamm.cli.connecting import report, run_reporting
+from klamm.schemas.files.registering import subject_path, without_schema_text
 from klamm.schemas.lookup import NoSchemaError
 from klamm.schemas.record_json import SCHEMA_TYPES
 from klamm.system.plain_text import plain
@@ -43,7 +46,12 @@ examples:
   klamm schemas show --id 7
   klamm schemas check orders-value order.avsc
   klamm schemas register orders-value order.avsc
-  klamm schemas register orders-value protos/shop/v1/order.proto -I protos"""
+  klamm schemas register orders-value protos/shop/v1/order.proto -I protos
+  klamm schemas level orders-value --set FULL
+  klamm schemas delete orders-value"""
+_LEVELS: Final = (
+    "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE",
+)  # fmt: skip
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -63,7 +71,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     shown.add_argument("subject", metavar="SUBJECT", nargs="?", type=not_empty, help=subject)
     shown.add_argument("--version", type=count, metavar="N", help="a version of the subject (default: the latest)")
     shown.add_argument("--id", type=count, metavar="N", help="a schema id, in place of SUBJECT")
-    register = add("register", _register, "register a file, and its Protobuf imports")
+    register = add("register", _register, "register a file, and the files that it refers to")
     check = add("check", _check, "test whether a file is compatible with a subject, without registering it")
     for sub in register, check:
         sub.add_argument("subject", metavar="SUBJECT", type=not_empty, help=subject)
@@ -71,6 +79,17 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         kinds = sorted(SCHEMA_TYPES.values())
         sub.add_argument("--type", type=str.upper, choices=kinds, help="its type (default: by the file's extension)")
         add_include_argument(sub)
+    level = add("level", _level, "show or set the compatibility level of a subject, or the registry's default")
+    level.add_argument("subject", metavar="SUBJECT", nargs="?", type=not_empty, help=subject)
+    change = level.add_mutually_exclusive_group()
+    change.add_argument("--set", type=str.upper, choices=_LEVELS, metavar="LEVEL", help=", ".join(_LEVELS))
+    change.add_argument("--unset", action="store_true", help="make the subject follow the default again")
+    delete = add("delete", _delete, "delete a subject, or one of its versions", "rm")
+    delete.add_argument("subject", metavar="SUBJECT", type=not_empty, help=subject)
+    delete.add_argument("--version", type=count, metavar="N", help="delete only this version")
+    delete.add_argument(
+        "--permanent", action="store_true", help="also free the ids, so that records with them can no longer be decoded"
+    )
 
 
 def run(args: argparse.Namespace) -> int:
@@ -119,14 +138,18 @@ def _register(registry: RegistryClient, args: argparse.Namespace) -> int:
 
 
 def _check(registry: RegistryClient, args: argparse.Namespace) -> int:
-    body = SchemaFiles(registry, args, registers_imports=False).body(_kind(args), args.file)
     versions = f"{subject_path(args.subject)}/versions"
-    config = registry.find(f"/config/{quote(args.subject, safe='')}?defaultToGlobal=true") or registry.ask("/config")
-    level = config.get("compatibilityLevel")
+    level = _level_of(registry, args.subject)
     has_versions = bool(registry.find(versions))
     # For a new subject, a registry either validates the schema or responds with 404.
     ask = registry.ask if has_versions else registry.find
-    result = ask(f"/compatibility{versions}?verbose=true", body)
+    result: dict[str, Any] | None
+    try:
+        body = SchemaFiles(registry, args, registers_imports=False).body(_kind(args), args.file)
+    except NoSchemaError as error:  # a reference leads nowhere, which a registry reports as an incompatibility too
+        result = {"is_compatible": False, "messages": [str(error)]}
+    else:
+        result = ask(f"/compatibility{versions}?verbose=true", body)
     compatible = None
     if result is not None and not result["is_compatible"]:
         compatible = False
@@ -140,8 +163,57 @@ def _check(registry: RegistryClient, args: argparse.Namespace) -> int:
         reasons = []
         verdict = f"is compatible with {args.subject} ({level})"
     row = {"subject": args.subject, "level": level, "compatible": compatible, "reasons": reasons}
-    _print(args, row, [f"{args.file} {verdict}", *(f"  {line}" for each in reasons for line in each.splitlines())])
+    causes = [without_schema_text(each) for each in reasons if not each.startswith("{oldSchema: ")]
+    _print(args, row, [f"{args.file} {verdict}", *(f"  {line}" for each in causes for line in each.splitlines())])
     return 1 if compatible is False else 0
+
+
+def _config_path(subject: str | None) -> str:
+    return "/config" if subject is None else f"/config/{quote(subject, safe='')}"
+
+
+def _level_of(registry: RegistryClient, subject: str | None) -> str | None:
+    config = registry.find(f"{_config_path(subject)}?defaultToGlobal=true") or registry.ask("/config")
+    level: str | None = config.get("compatibilityLevel")
+    return level
+
+
+def _level(registry: RegistryClient, args: argparse.Namespace) -> int:
+    path = _config_path(args.subject)
+    if args.unset and args.subject is None:
+        raise ValueError("--unset needs a subject")
+    if args.set:
+        registry.ask(path, {"compatibility": args.set}, "PUT")
+    own = registry.find(path) or {}
+    if args.unset and own.pop("compatibilityLevel", None):
+        # A registry can delete only the whole configuration, so the other settings are put back.
+        registry.ask(path, method="DELETE")
+        if own:
+            registry.ask(path, own, "PUT")
+    if args.subject is not None and not registry.find(f"{subject_path(args.subject)}/versions"):
+        report(f"the subject {args.subject} has no schema yet")
+    level = _level_of(registry, args.subject)
+    is_default = args.subject is None or "compatibilityLevel" not in own
+    row = {"subject": args.subject, "level": level, "is_default": is_default}
+    origin = " (the default)" if args.subject and is_default else ""
+    _print(args, row, [f"{args.subject or 'default'}: {level}{origin}"])
+    return 0
+
+
+def _delete(registry: RegistryClient, args: argparse.Namespace) -> int:
+    path = subject_path(args.subject) + ("" if args.version is None else f"/versions/{args.version}")
+    if args.permanent:
+        try:  # a registry deletes permanently only what has been deleted softly
+            registry.ask(path, method="DELETE")
+        except NoSchemaError as error:
+            if error.status != HTTPStatus.NOT_FOUND:
+                raise
+    deleted = registry.ask(f"{path}?permanent=true" if args.permanent else path, method="DELETE")
+    versions = deleted if isinstance(deleted, list) else [deleted]
+    row = {"subject": args.subject, "versions": versions, "permanent": args.permanent}
+    how = "deleted permanently" if args.permanent else "deleted; records can still be decoded"
+    _print(args, row, [f"{args.subject}: {amount(len(versions), 'version')} {how}"])
+    return 0
 
 
 def _kind(args: argparse.Namespace) -> str:

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import logging
-from collections.abc import Mapping, Sequence
-from typing import Any, Final
-from urllib.parse import quote
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
 
 from klamm.client import configs, offsets
 from klamm.client.key_placement import KeyPlacement
@@ -18,14 +17,12 @@ from klamm.control.node_context import NodeContext
 from klamm.control.seed import NewTopic, Seed
 from klamm.control.topic_data.producing import NotedWrites, Rows, encode_rows, keep_writes, note_writes
 from klamm.control.topic_data.topics import DeletedTopics, create, may_grow
-from klamm.http.message import Request
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.runtime.steps import Work, waited
+from klamm.runtime.steps import Work
 
 log = logging.getLogger("klamm.control.seeding")  # a released name, which users configure
 
-_SERVER_ERROR: Final = 500
 _CHECKED_KEYS: Final = 1000
 
 
@@ -43,8 +40,10 @@ async def create_seed(seed: Seed, call: ControlCall, *, keeps_settings: bool = T
         from klamm.control.topic_data.declared_groups import create_groups
 
         await create_groups(seed.groups, call, keeps_settings=keeps_settings)
-    for subject, body in seed.schemas:
-        await call.retry(lambda: call.run_on_any_broker(_register, subject, body))  # noqa: B023
+    for subject, schema in seed.schemas:
+        from klamm.control.topic_data.schemas import register_schema
+
+        await register_schema(call, subject, schema, on_note=partial(log.warning, "%s"))
     for name, records in seed.records.items():
         rows = Rows(records, line_numbers=seed.line_numbers.get(name, ()))
         is_guessed = name in seed.guessed_counts
@@ -71,20 +70,6 @@ async def _create(call: ControlCall, topic: NewTopic) -> None:
 
 def _partition_count(context: NodeContext, name: str) -> Work[int]:
     return len((yield from context.run(partitions_of([name]))))
-
-
-def _register(context: NodeContext, subject: str, body: Mapping[str, Any]) -> Work[None]:
-    path, headers = f"/subjects/{quote(subject, safe='')}/versions", {"content-type": "application/json"}
-    response = yield from waited(context.services["registry"].respond(Request("POST", path, "", headers, _bytes(body))))
-    if response.status >= _SERVER_ERROR:
-        raise NotYet(f"the Schema Registry is not available: {response.body.decode()}")
-    if response.status != 200:
-        reason = json.loads(response.body)["message"]
-        raise ControlError(BAD_ARGUMENT, f"cannot register the schema of {subject}: {reason}")
-
-
-def _bytes(body: Mapping[str, Any]) -> bytes:
-    return json.dumps(body).encode()
 
 
 def _produce(context: NodeContext, name: str, rows: Rows, is_count_guessed: bool) -> Work[NotedWrites]:

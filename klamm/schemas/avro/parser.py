@@ -11,6 +11,7 @@ from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroError, AvroSchema, 
 from klamm.schemas.avro.text import avro_text
 from klamm.schemas.json_text import read_json, write_json
 from klamm.schemas.parsed import NAME_LENGTH_MAX
+from klamm.tuples import NamedTuple
 
 _SCHEMA_PROPERTIES: Final = frozenset(
     {"doc", "fields", "items", "name", "namespace", "size", "symbols", "values", "type", "aliases"}
@@ -28,16 +29,38 @@ def parse_avro(text: str, names: dict[str, AvroSchema] | None = None, *, is_new:
     With `is_new`, defaults are validated, and names and namespaces must consist of ASCII letters, digits and
     underscores.
     """
-    try:
-        tree = read_json(text, allows_comments=True)
-    except ValueError as error:
-        raise AvroError(f"invalid JSON: {error}") from None
+    tree = _read(text)
     names = {} if names is None else names
     count = len(names)
     schema = _Parser(names).parse(tree, None)
     if is_new:
         _check_new(islice(names.values(), count, None))
     return schema
+
+
+class Outline(NamedTuple):
+    """The full names of the types that a schema defines, in order, and the types that it only uses.
+
+    A used type has two possible names if it is written without its namespace, such as `("crm.Address", "Address")`.
+    """
+
+    defined: list[str]
+    undefined: list[tuple[str, ...]]
+
+
+def outline_of(text: str) -> Outline:
+    """Parse a schema without the types that it takes from other files. Raises AvroError."""
+    parser = _Outliner({})
+    parser.parse(_read(text), None)
+    # A type that is used before its definition is a mistake, and not a type of another file.
+    return Outline(list(parser.names), [each for each in parser.undefined if parser.names.keys().isdisjoint(each)])
+
+
+def _read(text: str) -> Any:
+    try:
+        return read_json(text, allows_comments=True)
+    except ValueError as error:
+        raise AvroError(f"invalid JSON: {error}") from None
 
 
 def _check_new(types: Iterable[AvroSchema]) -> None:
@@ -82,10 +105,10 @@ class _Parser:
     def _reference(self, name: str, space: str | None) -> AvroSchema:
         schema = self.names.get(name) if "." in name or not space else self.names.get(f"{space}.{name}")
         schema = schema or self.names.get(name)
-        if schema is None:
-            full_name = name if "." in name or not space else f"{space}.{name}"
-            raise AvroError(f"Undefined schema: {full_name}")
-        return schema
+        return schema or self._undefined(name if "." in name or not space else f"{space}.{name}", name)
+
+    def _undefined(self, full_name: str, written: str) -> AvroSchema:
+        raise AvroError(f"Undefined schema: {full_name}")
 
     def _union(self, tree: list[Any], space: str | None) -> AvroSchema:
         union = AvroSchema("union")
@@ -176,6 +199,20 @@ class _Parser:
                 raise AvroError(f"Duplicate field {name} in record {schema.full_name}: {field} and {existing}.")
             schema.fields_by_name[name] = field
             schema.fields.append(field)
+
+
+class _Outliner(_Parser):
+    """A parser that collects the undefined types, and goes on with a stand-in for each."""
+
+    def __init__(self, names: dict[str, AvroSchema]) -> None:
+        super().__init__(names)
+        self.undefined: dict[tuple[str, ...], None] = {}
+
+    def _undefined(self, full_name: str, written: str) -> AvroSchema:
+        self.undefined[(full_name,) if full_name == written else (full_name, written)] = None
+        stand_in = AvroSchema("record")
+        stand_in.name = full_name
+        return stand_in
 
 
 def _read_enum(schema: AvroSchema, tree: dict[str, Any]) -> None:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-import os
 import re
-from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from klamm.schemas.files.reference import WELL_KNOWN, Reference
 from klamm.schemas.files.text import COMMENT, STRING
 from klamm.schemas.protobuf.strings import unescaped
+
+if TYPE_CHECKING:
+    from klamm.schemas.files.folders import Folders
 
 _GAP: Final = rf"(?:\s++|{COMMENT})*+"
 _LITERAL: Final = re.compile(rf"{COMMENT}|({STRING})", re.DOTALL)
@@ -30,12 +32,16 @@ def imports_of(text: str) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def include_folders(options: Iterable[str]) -> list[str]:
-    """Return the folders of the `-I` options. As with protoc, one option can list several, like `PATH`."""
-    return [folder for option in options for folder in option.split(os.pathsep) if folder]
+def references_of(path: str, folders: Folders) -> list[Reference]:
+    """Return a reference for each import. As in Confluent's serializers, its subject is the import path."""
+    names = [name for name in imports_of(folders.read(path)) if not _is_built_in(name)]
+    return [Reference(name, name, folders.file_at(name)) for name in names]
 
 
-def find_import(name: str, folders: Sequence[str]) -> str | None:
-    """Return the file of that name in the first folder that has one."""
-    paths = (os.path.join(folder, name) for folder in folders)
-    return next((path.removeprefix(os.curdir + os.sep) for path in paths if os.path.isfile(path)), None)
+def _is_built_in(name: str) -> bool:
+    """Return whether every registry has the file, so that a local copy is not registered."""
+    if not name.startswith(WELL_KNOWN):
+        return False
+    from klamm.schemas.protobuf.built_in import PATHS  # imported late: it loads the parser
+
+    return any(name in paths for paths in PATHS.values())

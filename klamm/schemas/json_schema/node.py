@@ -167,6 +167,12 @@ class Documents:
                 return self._at(self._with_ids[name], fragment, reference), self
         raise InvalidSchemaError(f"{reference} refers to nothing: neither this schema nor its references have it")
 
+    def has(self, reference: str) -> bool:
+        """Return whether the document that a `$ref` names is known. Its fragment may still point to nothing."""
+        address = reference.partition("#")[0]
+        names = reference, address, _join(self.id, address)
+        return self._document(address) is not None or any(name in self._with_ids for name in names)
+
     @cached_property
     def _with_ids(self) -> dict[str, Any]:
         return {_id_of(tree): tree for tree in reversed([*_subschemas(self.root)]) if _id_of(tree)}

@@ -137,6 +137,19 @@ def check(tree: Any, documents: Documents) -> None:
         _check_values(path, schema)
 
 
+def foreign_addresses(documents: Documents) -> list[str]:
+    """Return the other documents that the `$ref`s of a schema name, as written. Raises InvalidSchemaError."""
+    addresses: dict[str, None] = {}
+    waiting: list[tuple[_Path, Any]] = [((None, "#"), documents.root)]
+    while waiting:
+        path, schema = waiting.pop()
+        if isinstance(schema, dict):
+            if isinstance(reference := schema.get("$ref"), str) and not documents.has(reference):
+                addresses[reference.partition("#")[0]] = None
+            waiting += _inner(path, schema)
+    return sorted(addresses)
+
+
 def _inner(path: _Path, schema: dict[str, Any]) -> Iterator[tuple[_Path, Any]]:
     """Yield the direct subschemas of a schema, with their paths."""
     for name, value in schema.items():

@@ -136,9 +136,9 @@ def _retrieve(resources: Mapping[str, Resource[Any]], address: str) -> Resource[
     """Return the referenced schema that a `$ref` address points to.
 
     The reference's name only has to be a suffix of the address, because the library has already joined relative names
-    to the `$id`.
+    to the `$id`. The longest such name is the right one: `billing/address.json` before `address.json`.
     """
-    for name, resource in resources.items():
+    for name, resource in sorted(resources.items(), key=lambda item: -len(item[0].lstrip("./"))):
         if f"/{address}".endswith(f"/{name.lstrip('./')}"):
             return resource
     raise NoSuchResource(ref=address)  # type: ignore[call-arg]

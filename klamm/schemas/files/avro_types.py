@@ -1,0 +1,33 @@
+"""Finds the files that define the named types which an Avro schema uses."""
+
+from __future__ import annotations
+
+import os
+from typing import TYPE_CHECKING
+
+from klamm.schemas.avro.parser import outline_of
+from klamm.schemas.avro.schema import AvroError
+from klamm.schemas.files.reference import Reference
+
+if TYPE_CHECKING:
+    from klamm.schemas.files.folders import Folders
+
+
+def references_of(path: str, folders: Folders) -> list[Reference]:
+    """Return a reference for each file that a schema needs. As in Confluent's tools, the subject is the type."""
+    try:
+        used = outline_of(folders.read(path)).undefined
+    except AvroError:  # the registry reports that
+        return []
+    extensions = ".avsc", os.path.splitext(path)[1].lower() or ".avsc"
+    references = []
+    for spellings in used:
+        found = (folders.file_defining(name, extensions, _defined_in) for name in spellings)
+        other = next(filter(None, found), None)
+        name = spellings[0] if other is None else _defined_in(folders.read(other))[0]
+        references.append(Reference(name, name, other))
+    return list(dict.fromkeys(references))
+
+
+def _defined_in(text: str) -> list[str]:
+    return outline_of(text).defined

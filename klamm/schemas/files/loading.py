@@ -1,0 +1,128 @@
+"""Reads a schema file and all files that it refers to, and puts them in the order in which they can be registered."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from graphlib import CycleError, TopologicalSorter
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.schemas.files.folders import Folders
+from klamm.schemas.files.text import read_schema
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.schemas.files.reference import Reference
+
+_FILES_MAX: Final = 1000
+_VERBS: Final = {"AVRO": "uses", "JSON": "refers to", "PROTOBUF": "imports"}
+
+
+class SchemaFile(NamedTuple):
+    """A file with its subject. `user` is the path of a file that refers to it, or "" for the first file."""
+
+    subject: str
+    path: str
+    text: str
+    references: list[Reference]
+    user: str
+
+
+class LoadedSchema(NamedTuple):
+    """A schema's files, each after those that it refers to. So the file that was asked for is the last.
+
+    `missing` has the subject of each reference without a file, with a sentence that says so.
+    """
+
+    kind: str
+    files: list[SchemaFile]
+    missing: dict[str, str]
+    folders: list[str]
+
+    def body_of(self, file: SchemaFile) -> dict[str, Any]:
+        """Return the registry's request body for a file. Its references still lack their versions."""
+        references = [{"name": each.name, "subject": each.subject} for each in file.references]
+        return {"schemaType": self.kind, "schema": file.text, "references": references}
+
+    def use_of(self, file: SchemaFile) -> str:
+        """Return a phrase such as "order.proto imports money.proto"."""
+        return f"{file.user} {_VERBS[self.kind]} {file.subject}"
+
+
+class Loader:
+    """Loads schemas, and reads each file only once.
+
+    A reference is looked up in the folders `included`, then in the first file's folder, and then in `last_folder`.
+    """
+
+    def __init__(self, included: Sequence[str] = (), last_folder: str = os.curdir) -> None:
+        self._included, self._last_folder = included, last_folder
+        self._texts: dict[str, str] = {}
+
+    def load(self, kind: str, path: str, subject: str = "") -> LoadedSchema:
+        """Load a schema of the type AVRO, JSON or PROTOBUF. Raises ValueError or OSError."""
+        folders = Folders([*self._included, os.path.dirname(path) or os.curdir, self._last_folder], self._text)
+        references_of = _reference_finder(kind)
+        first = SchemaFile(subject, path, self._text(path), [], "")
+        files = {os.path.realpath(path): first}
+        meanings: dict[str, Reference] = {}
+        missing: dict[str, str] = {}
+        waiting = [first]
+        while waiting:
+            file = waiting.pop()
+            for reference in references_of(file.path, folders):
+                if reference.path is None:
+                    place = "is in none of the folders" if kind != "AVRO" else "no file defines in the folders"
+                    sentence = f"{file.path} {_VERBS[kind]} {reference.name}, which {place}"
+                    missing.setdefault(reference.subject, f"{sentence} {', '.join(map(repr, folders.paths))}")
+                    file.references.append(reference)
+                    continue
+                if (real_path := os.path.realpath(reference.path)) not in files:
+                    if len(files) > _FILES_MAX:
+                        raise ValueError(f"{path} {_VERBS[kind]} more than the limit of {_FILES_MAX:,} files")
+                    text = self._text(reference.path)
+                    files[real_path] = SchemaFile(reference.subject, reference.path, text, [], file.path)
+                    waiting.append(files[real_path])
+                file.references.append(reference._replace(subject=files[real_path].subject))
+                for name in reference.name, reference.subject:
+                    self._check_same_meaning(name, meanings.setdefault(name, reference), reference)
+        return LoadedSchema(kind, _in_dependency_order(files, _VERBS[kind]), missing, folders.paths)
+
+    def _text(self, path: str) -> str:
+        real_path = os.path.realpath(path)
+        if real_path not in self._texts:
+            self._texts[real_path] = read_schema(path)
+        return self._texts[real_path]
+
+    def _check_same_meaning(self, name: str, one: Reference, other: Reference) -> None:
+        """Raise ValueError if one name stands for two files, because a registry would use the same for both."""
+        assert one.path is not None and other.path is not None
+        if self._text(one.path) != self._text(other.path):
+            raise ValueError(
+                f"{name} means both {one.path} and {other.path}, but a registry knows a reference only by its name: "
+                "rename one of these files"
+            )
+
+
+def _reference_finder(kind: str) -> Callable[[str, Folders], list[Reference]]:
+    """Return the function that finds a file's references. Each format's code is imported on first use."""
+    if kind == "AVRO":
+        from klamm.schemas.files.avro_types import references_of
+    elif kind == "JSON":
+        from klamm.schemas.files.json_refs import references_of
+    else:
+        from klamm.schemas.files.proto_imports import references_of
+    return references_of
+
+
+def _in_dependency_order(files: dict[str, SchemaFile], verb: str) -> list[SchemaFile]:
+    """Sort files, which are keyed by their real paths. Raises ValueError for a cycle, which no registry can store."""
+    needs = {
+        real_path: [os.path.realpath(each.path) for each in file.references if each.path is not None]
+        for real_path, file in files.items()
+    }
+    try:
+        return [files[real_path] for real_path in TopologicalSorter(needs).static_order()]
+    except CycleError as error:
+        cycle = [files[real_path].path for real_path in error.args[1][::-1]]
+        raise ValueError(f"{cycle[0]} {verb} itself: {' -> '.join(cycle)}") from None
