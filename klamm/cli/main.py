@@ -9,6 +9,7 @@ import gc
 import importlib
 import io
 import os
+import re
 import sys
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -80,6 +81,7 @@ _EPILOG: Final = """\
 'klamm start' runs a broker on 127.0.0.1:9092. The other commands use that
 address, or -b HOST:PORT, or the variable KLAMM_BOOTSTRAP_SERVER.
 See 'klamm COMMAND --help' for the options."""
+_OPTION: Final = re.compile(r"(?P<name>--[^=\s]+|-[A-Za-z])=?(?P<value>.*)", re.DOTALL)
 _ESCAPE: Final = "klamm-escape"
 _OWN_ESCAPING: Final = ("start", "embed", "cluster", "explore", "compat")
 """The commands that draw on standard output or print only ASCII there. All others get control characters escaped."""
@@ -92,12 +94,35 @@ class _Parser(argparse.ArgumentParser):
         # argparse creates a formatter per argument, which imports `shutil` for the terminal size unless given a width.
         super().__init__(formatter_class=partial(formatter_class, width=80), **options)
         self._help_formatter = formatter_class
+        self._words: Sequence[str] = ()
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        self._words = args or ()
+        parsed, rest = super().parse_known_args(args, namespace)
+        if unknown := [option for word in rest if (option := _OPTION.match(word))]:
+            self._fail(f"unrecognized arguments: {' '.join(option['name'] for option in unknown)}")
+        return parsed, rest
 
     def format_help(self) -> str:
         self.formatter_class = self._help_formatter
         return super().format_help()
 
     def error(self, message: str) -> NoReturn:
+        """Exit with a message that does not repeat the value of an unknown option, which can be a password."""
+        for word, following in zip(self._words, [*self._words[1:], ""], strict=False):
+            option = _OPTION.match(word)
+            if option is None or option["name"] in self._option_string_actions:
+                continue
+            if option["value"]:
+                message = message.replace(word, option["name"])
+            elif repr(following) in message and not self._is_abbreviation(option["name"]):
+                message = f"unrecognized arguments: {option['name']}"
+        self._fail(message)
+
+    def _is_abbreviation(self, text: str) -> bool:
+        return any(name.startswith(text) for name in self._option_string_actions)
+
+    def _fail(self, message: str) -> NoReturn:
         self.exit(2, f"{self.prog}: error: {' '.join(message.split())}; see '{self.prog} --help'\n")
 
 

@@ -18,6 +18,7 @@ from kafka import KafkaProducer
 
 from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.cli.main import main
+from klamm.testing import Cluster
 from tests.log.data_directory import flip, make_data_directory
 
 
@@ -180,3 +181,15 @@ def test_beside_a_running_broker(tmp_path: Path, capsys: pytest.CaptureFixture[s
 @pytest.mark.parametrize("command", [["verify"], ["dump"], ["repair"], ["repair", "--dry-run"]])
 def test_no_tool_passes_on_a_folder_without_data(command, tmp_path):
     assert main(["log", *command, str(tmp_path)]) != 0
+
+
+def test_the_unwritten_indexes_of_a_running_broker_are_one_note(tmp_path, capsys):
+    with Cluster(topics=["orders:5"], data_dir=tmp_path) as cluster:
+        for partition in range(5):
+            cluster.produce("orders", "tea", partition=partition)
+        (directory,) = {str(path.parent) for path in tmp_path.rglob("orders-0")}
+        assert main(["log", "verify", directory]) == 0
+        text = capsys.readouterr().out
+        assert main(["log", "verify", directory, "--json"]) == 0
+    count = capsys.readouterr().out.count("missing_index")
+    assert count >= 10 and text.count("missing_index") == 1 and f"{count - 1} more" in text

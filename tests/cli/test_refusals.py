@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from klamm.cli import record_streams
+from klamm.cli.main import main
 from klamm.launch import seed_file
 
 
@@ -44,3 +45,18 @@ def test_a_taken_port_names_its_option(tmp_path, options):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         error = refusal(f"start --memory --port 0 {options} {taken.getsockname()[1]}", tmp_path)
     assert f"address already in use; choose another port with {options.split()[-1]}" in error
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "users create alice --pasword hunter2", "users create --pasword=hunter2 alice", "--pasword hunter2 users list",
+        "users --pasword hunter2 create alice", "consume t --f=hunter2", "consume t -Xhunter2",
+        "start --confg ssl.key.password=hunter2",
+    ],
+)  # fmt: skip
+def test_an_unknown_option_is_named_without_its_value(command, capsys):
+    with pytest.raises(SystemExit, match="2"):
+        main(command.split())
+    message, option = capsys.readouterr().err, next(word for word in command.split() if word.startswith("-"))
+    assert "hunter2" not in message and f" {option.partition('=')[0].removesuffix('hunter2')}" in message

@@ -52,7 +52,12 @@ def run(args: argparse.Namespace) -> int:
     disk = ReadOnlyDisk()
     counts = dict.fromkeys(SEVERITIES, 0)
 
+    unwritten_indexes: list[Finding] = []
+
     def report(finding: Finding) -> None:
+        if finding.code == "missing_index" and finding.severity == INFO and not args.json:
+            unwritten_indexes.append(finding)  # a healthy running broker has two for each partition
+            return
         counts[finding.severity] += 1
         if args.quiet and finding.severity == INFO:
             return
@@ -72,6 +77,10 @@ def run(args: argparse.Namespace) -> int:
     except OSError as error:
         print(f"klamm: {error.filename or ''}: {error.strerror or error}", file=sys.stderr)
         return 2
+    if unwritten_indexes:
+        counts[INFO] += 1
+    if unwritten_indexes and not args.quiet:
+        print("\n".join(finding_lines(_summary_of_indexes(unwritten_indexes))))
     partitions = sum(len(directory.partitions) for directory in checked)
     if args.json:
         print(json.dumps({"fact": "summary", "partitions": partitions, "bytes": total, **counts}))
@@ -81,6 +90,11 @@ def run(args: argparse.Namespace) -> int:
             f"{partitions} partition{'s' if partitions != 1 else ''}, {total} bytes: {totals.replace('info', 'note')}"
         )
     return 1 if counts["error"] or counts["warning"] else 0
+
+
+def _summary_of_indexes(findings: Sequence[Finding]) -> Finding:
+    others = f" and {len(findings) - 1} more are" if len(findings) > 1 else " is"
+    return findings[0]._replace(message=f"this index{others} not written yet, which is normal until a clean shutdown")
 
 
 def reject_cluster_directories(disk: Disk, paths: Sequence[str]) -> None:
