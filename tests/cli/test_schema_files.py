@@ -36,7 +36,7 @@ JSON = {
     | {"examples": [{"$ref": "only-an-example.json"}]},
     "shop/people/customer.json": holding(home={"$ref": "../../common/postal.json"}),
     "common/postal.json": {"$id": "https://example.com/schemas/address"} | holding(country={"enum": ["FR", "NO"]}),
-    "common/codes.json": {"definitions": {"country": {"enum": ["FR", "NO"]}}},
+    "common/codes.json": {"definitions": {"country": {"$ref": "file://codes.json#/definitions/two"}, "two": {}}},
 }
 PROTOBUF = {
     "shop/order.proto": """syntax = "proto3"; import "people/customer.proto"; import "postal.proto";

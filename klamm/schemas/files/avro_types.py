@@ -7,18 +7,19 @@ from typing import TYPE_CHECKING
 
 from klamm.schemas.avro.parser import outline_of
 from klamm.schemas.avro.schema import AvroError
-from klamm.schemas.files.reference import Reference
+from klamm.schemas.files.reference import Reference, Source
 
 if TYPE_CHECKING:
     from klamm.schemas.files.folders import Folders
 
 
-def references_of(path: str, folders: Folders) -> list[Reference]:
-    """Return a reference for each file that a schema needs. As in Confluent's tools, the subject is the type."""
+def read_source(path: str, folders: Folders) -> Source:
+    """Return a schema with a reference for each file that it needs. The subject is the type, as in Confluent's tools."""
+    text = folders.read(path)
     try:
-        used = outline_of(folders.read(path)).undefined
+        used = outline_of(text).undefined
     except AvroError:  # the registry reports that
-        return []
+        return Source(text, [])
     extensions = ".avsc", os.path.splitext(path)[1].lower() or ".avsc"
     references = []
     for spellings in used:
@@ -26,7 +27,7 @@ def references_of(path: str, folders: Folders) -> list[Reference]:
         other = next(filter(None, found), None)
         name = spellings[0] if other is None else _defined_in(folders.read(other))[0]
         references.append(Reference(name, name, other))
-    return list(dict.fromkeys(references))
+    return Source(text, list(dict.fromkeys(references)))
 
 
 def _defined_in(text: str) -> list[str]:

@@ -5,30 +5,40 @@ from __future__ import annotations
 import os
 import posixpath
 from typing import TYPE_CHECKING
-from urllib.parse import unquote, urljoin, urlsplit
+from urllib.parse import unquote, urlsplit
 
-from klamm.schemas.files.reference import Reference
+from klamm.schemas.files.reference import Reference, Source
 from klamm.schemas.json_schema.node import Documents
-from klamm.schemas.json_schema.validation import foreign_addresses
-from klamm.schemas.json_text import read_json
+from klamm.schemas.json_schema.validation import with_foreign_references
+from klamm.schemas.json_text import read_json, write_json
 
 if TYPE_CHECKING:
     from klamm.schemas.files.folders import Folders
 
 
-def references_of(path: str, folders: Folders) -> list[Reference]:
-    """Return a reference for each document that the schema names."""
+def read_source(path: str, folders: Folders) -> Source:
+    """Return a schema with a reference for each other document that it names.
+
+    A registry does not know a file's name, so a `$ref` that names its own file is shortened to its fragment.
+    """
     text = folders.read(path)
     try:
-        documents = Documents(read_json(text), {})
-        addresses = foreign_addresses(documents)
+        documents = Documents(read_json(text, is_exact=True), {})
+        holders = list(with_foreign_references(documents))
     except ValueError:  # the registry reports that
-        return []
-    references = []
-    for address in addresses:
-        other = _file_of(address, urljoin(documents.id, address), os.path.dirname(path), folders)
-        references.append(Reference(address, _subject_of(address), other))
-    return references
+        return Source(text, [])
+    references, own_addresses = [], set()
+    for address in sorted({holder["$ref"].partition("#")[0] for holder in holders}):
+        other = _file_of(address, documents.url_of(address), os.path.dirname(path), folders)
+        if other is not None and os.path.samefile(other, path):
+            own_addresses.add(address)
+        else:
+            references.append(Reference(address, _subject_of(address), other))
+    for holder in holders:
+        address, _, fragment = holder["$ref"].partition("#")
+        if address in own_addresses:
+            holder["$ref"] = f"#{fragment}"
+    return Source(write_json(documents.root) if own_addresses else text, references)
 
 
 def _file_of(address: str, url: str, own_folder: str, folders: Folders) -> str | None:

@@ -12,14 +12,14 @@ from klamm.schemas.files.text import read_schema
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.schemas.files.reference import Reference
+    from klamm.schemas.files.reference import Reference, Source
 
 _FILES_MAX: Final = 1000
 _VERBS: Final = {"AVRO": "uses", "JSON": "refers to", "PROTOBUF": "imports"}
 
 
 class SchemaFile(NamedTuple):
-    """A file with its subject. `user` is the path of a file that refers to it, or "" for the first file."""
+    """A file with its subject. `user` is the path of a file that refers to it. Both are "" for the first file."""
 
     subject: str
     path: str
@@ -59,34 +59,35 @@ class Loader:
         self._included, self._last_folder = included, last_folder
         self._texts: dict[str, str] = {}
 
-    def load(self, kind: str, path: str, subject: str = "") -> LoadedSchema:
+    def load(self, kind: str, path: str) -> LoadedSchema:
         """Load a schema of the type AVRO, JSON or PROTOBUF. Raises ValueError or OSError."""
         folders = Folders([*self._included, os.path.dirname(path) or os.curdir, self._last_folder], self._text)
-        references_of = _reference_finder(kind)
-        first = SchemaFile(subject, path, self._text(path), [], "")
-        files = {os.path.realpath(path): first}
+        read_source, verb = _source_reader(kind), _VERBS[kind]
+        subjects = {os.path.realpath(path): ""}
+        files: dict[str, SchemaFile] = {}
         meanings: dict[str, Reference] = {}
         missing: dict[str, str] = {}
-        waiting = [first]
+        waiting = [(path, "")]
         while waiting:
-            file = waiting.pop()
-            for reference in references_of(file.path, folders):
+            current, user = waiting.pop()
+            text, found = read_source(current, folders)
+            references = []
+            for reference in found:
                 if reference.path is None:
-                    place = "is in none of the folders" if kind != "AVRO" else "no file defines in the folders"
-                    sentence = f"{file.path} {_VERBS[kind]} {reference.name}, which {place}"
-                    missing.setdefault(reference.subject, f"{sentence} {', '.join(map(repr, folders.paths))}")
-                    file.references.append(reference)
+                    missing.setdefault(reference.subject, _not_found(kind, current, reference.name, folders))
+                    references.append(reference)
                     continue
-                if (real_path := os.path.realpath(reference.path)) not in files:
-                    if len(files) > _FILES_MAX:
-                        raise ValueError(f"{path} {_VERBS[kind]} more than the limit of {_FILES_MAX:,} files")
-                    text = self._text(reference.path)
-                    files[real_path] = SchemaFile(reference.subject, reference.path, text, [], file.path)
-                    waiting.append(files[real_path])
-                file.references.append(reference._replace(subject=files[real_path].subject))
                 for name in reference.name, reference.subject:
                     self._check_same_meaning(name, meanings.setdefault(name, reference), reference)
-        return LoadedSchema(kind, _in_dependency_order(files, _VERBS[kind]), missing, folders.paths)
+                if (real_path := os.path.realpath(reference.path)) not in subjects:
+                    subjects[real_path] = reference.subject
+                    waiting.append((reference.path, current))
+                references.append(reference._replace(subject=subjects[real_path]))
+            if len(subjects) > _FILES_MAX + 1:
+                raise ValueError(f"{path} {verb} more than the limit of {_FILES_MAX:,} files")
+            real_path = os.path.realpath(current)
+            files[real_path] = SchemaFile(subjects[real_path], current, text, references, user)
+        return LoadedSchema(kind, _in_dependency_order(files, verb), missing, folders.paths)
 
     def _text(self, path: str) -> str:
         real_path = os.path.realpath(path)
@@ -104,15 +105,20 @@ class Loader:
             )
 
 
-def _reference_finder(kind: str) -> Callable[[str, Folders], list[Reference]]:
-    """Return the function that finds a file's references. Each format's code is imported on first use."""
+def _not_found(kind: str, path: str, name: str, folders: Folders) -> str:
+    place = "no file defines in the folders" if kind == "AVRO" else "is in none of the folders"
+    return f"{path} {_VERBS[kind]} {name}, which {place} {', '.join(map(repr, folders.paths))}"
+
+
+def _source_reader(kind: str) -> Callable[[str, Folders], Source]:
+    """Return the function that reads a file with its references. Each format's code is imported on first use."""
     if kind == "AVRO":
-        from klamm.schemas.files.avro_types import references_of
+        from klamm.schemas.files.avro_types import read_source
     elif kind == "JSON":
-        from klamm.schemas.files.json_refs import references_of
+        from klamm.schemas.files.json_refs import read_source
     else:
-        from klamm.schemas.files.proto_imports import references_of
-    return references_of
+        from klamm.schemas.files.proto_imports import read_source
+    return read_source
 
 
 def _in_dependency_order(files: dict[str, SchemaFile], verb: str) -> list[SchemaFile]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from klamm.schemas.files.reference import WELL_KNOWN, Reference
+from klamm.schemas.files.reference import WELL_KNOWN, Reference, Source
 from klamm.schemas.files.text import COMMENT, STRING
 from klamm.schemas.protobuf.strings import unescaped
 
@@ -32,10 +32,11 @@ def imports_of(text: str) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def references_of(path: str, folders: Folders) -> list[Reference]:
-    """Return a reference for each import. As in Confluent's serializers, its subject is the import path."""
-    names = [name for name in imports_of(folders.read(path)) if not _is_built_in(name)]
-    return [Reference(name, name, folders.file_at(name)) for name in names]
+def read_source(path: str, folders: Folders) -> Source:
+    """Return a schema with a reference for each import. The subject is the import path, as in Confluent's tools."""
+    text = folders.read(path)
+    names = [name for name in imports_of(text) if not _is_built_in(name)]
+    return Source(text, [Reference(name, name, folders.file_at(name)) for name in names])
 
 
 def _is_built_in(name: str) -> bool:

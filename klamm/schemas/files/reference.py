@@ -16,3 +16,10 @@ class Reference(NamedTuple):
     name: str
     subject: str
     path: str | None
+
+
+class Source(NamedTuple):
+    """The text to register for a file, and its references."""
+
+    text: str
+    references: list[Reference]

@@ -167,6 +167,9 @@ class Documents:
                 return self._at(self._with_ids[name], fragment, reference), self
         raise InvalidSchemaError(f"{reference} refers to nothing: neither this schema nor its references have it")
 
+    def url_of(self, address: str) -> str:
+        return _join(self.id, address)
+
     def has(self, reference: str) -> bool:
         """Return whether the document that a `$ref` names is known. Its fragment may still point to nothing."""
         address = reference.partition("#")[0]

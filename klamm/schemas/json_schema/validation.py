@@ -137,17 +137,15 @@ def check(tree: Any, documents: Documents) -> None:
         _check_values(path, schema)
 
 
-def foreign_addresses(documents: Documents) -> list[str]:
-    """Return the other documents that the `$ref`s of a schema name, as written. Raises InvalidSchemaError."""
-    addresses: dict[str, None] = {}
+def with_foreign_references(documents: Documents) -> Iterator[dict[str, Any]]:
+    """Yield the subschemas whose `$ref` names an unknown document. Raises InvalidSchemaError."""
     waiting: list[tuple[_Path, Any]] = [((None, "#"), documents.root)]
     while waiting:
         path, schema = waiting.pop()
         if isinstance(schema, dict):
             if isinstance(reference := schema.get("$ref"), str) and not documents.has(reference):
-                addresses[reference.partition("#")[0]] = None
+                yield schema
             waiting += _inner(path, schema)
-    return sorted(addresses)
 
 
 def _inner(path: _Path, schema: dict[str, Any]) -> Iterator[tuple[_Path, Any]]:
