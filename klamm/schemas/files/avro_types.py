@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def read_source(path: str, folders: Folders) -> Source:
-    """Return a schema with a reference for each file that it needs. The subject is the type, as in Confluent's tools."""
+    """Return a schema with a reference for each file that it needs. Its subject is the type, as with Confluent."""
     text = folders.read(path)
     try:
         used = outline_of(text).undefined
