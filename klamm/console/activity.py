@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from klamm.console.rebalances import Rebalances
     from klamm.console.request_observer import RequestObserver
     from klamm.metadata.image.image import MetadataDelta
-    from klamm.record_tools.record_filter import RecordFilter
+    from klamm.record_tools.filter_compiler import RecordFilter
     from klamm.runtime.steps import Work
     from klamm.schemas.lookup import Schemas
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.positions import parse_time
 from klamm.console.errors import ConsoleError
-from klamm.record_tools.record_filter import FilterError, RecordFilter, parse_filter
+from klamm.record_tools.filter_compiler import FilterError, RecordFilter, parse_filter
 from klamm.schemas.exact_json import read_exact
 
 if TYPE_CHECKING:

@@ -1,5 +1,5 @@
 """Decodes, filters and copies records, for the console and for the commands.
 
-Begin with the grammar in `filter_syntax.py`, and then `record_filter.py`. `selection.py` applies a filter to consumed
-records, and `copying.py` sends them on.
+Begin with the grammar in `filter_syntax.py`, and then `filter_compiler.py`. `selection.py` applies a filter to
+consumed records, and `copying.py` sends them on.
 """

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from klamm.client.reading import Consumed
     from klamm.kproto.records import Record
     from klamm.kproto.request import TopicPartition
-    from klamm.record_tools.record_filter import RecordFilter
+    from klamm.record_tools.filter_compiler import RecordFilter
     from klamm.runtime.steps import Work
 
 _SCHEMA_HEADER: Final = b"_schema_id"

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from klamm.console.records.export import csv_cell, writer
 from klamm.kproto.records import Record
 from klamm.record_tools.deserializers import Decoders, ShownRecord
-from klamm.record_tools.record_filter import FilterError, parse_filter
+from klamm.record_tools.filter_compiler import FilterError, parse_filter
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.json_text import read_json
 from klamm.schemas.lookup import Schemas

@@ -5,7 +5,7 @@ import random
 from klamm.kproto.record_search import find_candidates
 from klamm.kproto.records import Record
 from klamm.record_tools.deserializers import Decoders
-from klamm.record_tools.record_filter import parse_filter
+from klamm.record_tools.filter_compiler import parse_filter
 from klamm.record_tools.selection import Selection
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.lookup import Schemas

@@ -36,7 +36,7 @@ def open_registry(args: argparse.Namespace) -> RegistryClient | None:
 def selection_of(text: str, registry: RegistryClient | None) -> Selection:
     """Parse a filter. A command without one does not need these imports."""
     from klamm.record_tools.deserializers import Decoders
-    from klamm.record_tools.record_filter import parse_filter
+    from klamm.record_tools.filter_compiler import parse_filter
     from klamm.record_tools.selection import Selection
     from klamm.schemas.lookup import Schemas
 

@@ -22,7 +22,7 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.kproto.records import Batch, Record
-    from klamm.record_tools.record_filter import RecordFilter
+    from klamm.record_tools.filter_compiler import RecordFilter
     from klamm.runtime.reply import Reply
     from klamm.runtime.steps import Work
 

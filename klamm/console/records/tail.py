@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.console.request_observer import RequestObserver
     from klamm.kproto.request import TopicPartition
-    from klamm.record_tools.record_filter import RecordFilter
+    from klamm.record_tools.filter_compiler import RecordFilter
     from klamm.runtime.steps import Work
     from klamm.schemas.lookup import Schemas
 
