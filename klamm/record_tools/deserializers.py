@@ -1,15 +1,13 @@
-"""Deserializes keys and values for display: as JSON if they have a schema, or as strings, numbers or hex."""
+"""Deserializes a record's key and value when they are needed: with their schema, or in one of `formats.py`."""
 
 from __future__ import annotations
 
 import json
-import re
-import struct
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
-from uuid import UUID
 
 from klamm.kproto.record_decoders import decoder_of_topic, record_decoder
+from klamm.record_tools.formats import JSON_OPENING, NULL, Shown, decode, guess_scalar
 from klamm.schemas.exact_json import (
     Number,
     is_json,
@@ -21,8 +19,7 @@ from klamm.schemas.exact_json import (
 )
 from klamm.schemas.exported_records import SCHEMA_KINDS
 from klamm.schemas.lookup import naming_header
-from klamm.schemas.record_json import PARTS, apparent_schema_id, as_base64
-from klamm.schemas.values import shown_real
+from klamm.schemas.record_json import apparent_schema_id
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -41,11 +38,10 @@ It has the key `transaction` if the record is aborted or not yet committed, and 
 
 CUT_CHARACTERS: Final = 4000
 """The length to which record lists truncate keys and values. `/api/record` returns them in full."""
-NUMBERS: Final = {"short": ">h", "int": ">i", "long": ">q", "float": ">f", "double": ">d"}
-"""The `struct` formats of Kafka's numeric serializers."""
-DECODERS: Final = ("auto", "text", "json", *NUMBERS, "uuid", "hex", "base64")
-_CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
-_OPENING: Final = re.compile(r"\s*+[{\[]")
+KEY: Final = "key"
+VALUE: Final = "value"
+"""The two parts of a record that have a decoder."""
+ALL_AUTO: Final = ("auto", "auto")
 _BINARY: Final = (0x00, 0xFF)
 """The first bytes that suggest that a key or value is binary data.
 
@@ -57,34 +53,21 @@ _WITH_CONSTANTS: Final = json.JSONDecoder(parse_float=Number, parse_int=parse_in
 _BOM: Final = "\ufeff"
 _LENIENT: Final = json.JSONDecoder(strict=False)
 """A decoder that allows line breaks in a string."""
-_UNKNOWN: Final = object()
-
-
-class Shown(NamedTuple):
-    """A deserialized key or value.
-
-    `kind` is null, text, json, uuid, bytes, base64, internal, a key of `NUMBERS` or a value of `SCHEMA_KINDS`.
-    """
-
-    kind: str
-    text: str
-    form: Form | None = None
-    problem: str | None = None
-    """Why the schema or the selected decoder could not decode the data."""
-
-
-NULL: Final = Shown("null", "")
 
 
 class Decoders(NamedTuple):
     """How a request decodes records.
 
     `schemas` looks up schemas. `names` has the name of the key decoder and of the value decoder, each one of
-    `DECODERS`.
+    `formats.DECODERS`.
     """
 
     schemas: Schemas
-    names: tuple[str, str] = ("auto", "auto")
+    names: tuple[str, str] = ALL_AUTO
+
+    def name_for(self, part: str) -> str:
+        for_key, for_value = self.names
+        return for_value if part == VALUE else for_key
 
 
 class _PendingError(Exception):
@@ -98,8 +81,9 @@ class _PendingError(Exception):
 
 
 class ShownRecord:
-    """A record whose key (part 0) and value (part 1) are decoded lazily, because most filters only need the bytes.
+    """A record whose key and value are decoded lazily, because most filters only need the bytes.
 
+    A `part` is `KEY` or `VALUE`.
     Call `shown`, `tree`, `unescaped` and `is_opaque` only from a function that is passed to `evaluate` or `test_now`.
     """
 
@@ -107,9 +91,9 @@ class ShownRecord:
 
     def __init__(self, topic: str, partition: int, record: Record, decoders: Decoders) -> None:
         self.topic, self.partition, self.record, self._decoders = topic, partition, record, decoders
-        self._shown: list[Shown | None] = [None, None]
-        self._trees = [_UNKNOWN, _UNKNOWN]
-        self._unescaped: dict[int, str] = {}
+        self._shown: dict[str, Shown] = {}
+        self._trees: dict[str, Any] = {}
+        self._unescaped: dict[str, str] = {}
         self.is_undecoded = False
         """Whether data that may have a schema was needed, but could not be decoded."""
 
@@ -134,9 +118,9 @@ class ShownRecord:
 
     def row(self, *, is_whole: bool = False) -> Work[dict[str, Any]]:
         """Return the record as a JSON row. Long strings are truncated unless `is_whole` is set."""
-        key, value = yield from self.evaluate(lambda _: (self.shown(0), self.shown(1)))
+        key, value = yield from self.evaluate(lambda _: (self.shown(KEY), self.shown(VALUE)))
         limit, record = None if is_whole else CUT_CHARACTERS, self.record
-        headers = [(name, NULL if data is None else _guessed(data)) for name, data in record.headers]
+        headers = [(name, NULL if data is None else guess_scalar(data)) for name, data in record.headers]
         is_text = all(shown.kind in ("text", "null") for _, shown in headers)
         return {
             "topic": self.topic,
@@ -149,44 +133,45 @@ class ShownRecord:
             **({} if is_text else {"header_kinds": [shown.kind for _, shown in headers]}),
         }
 
-    def data(self, part: int) -> bytes | None:
-        return self.record.value if part else self.record.key
+    def data(self, part: str) -> bytes | None:
+        return self.record.value if part == VALUE else self.record.key
 
-    def is_literal(self, part: int) -> bool:
+    def is_literal(self, part: str) -> bool:
         """Return whether the key or value can be searched as raw bytes, without decoding it."""
-        if self._decoders.names[part] != "auto" or self.topic.startswith("__"):
+        if self._decoders.names != ALL_AUTO and self._decoders.name_for(part) != "auto":
             return False
-        if self.record.headers and self._has_header(part):
+        if self.topic.startswith("__") or (self.record.headers and self._has_header(part)):
             return False
-        data = self.data(part)
+        data = self.record.value if part == VALUE else self.record.key  # `self.data`, without the cost of a call
         return not data or data[0] not in _BINARY
 
-    def is_opaque(self, part: int) -> bool:
+    def is_opaque(self, part: str) -> bool:
         """Return whether no decoder was chosen or found for the key or value, so that it is only shown as hex."""
-        return self._decoders.names[part] == "auto" and self.shown(part).kind == "bytes"
+        return self._decoders.name_for(part) == "auto" and self.shown(part).kind == "bytes"
 
-    def shown(self, part: int) -> Shown:
-        if (shown := self._shown[part]) is None:
-            data, decoder = self.data(part), self._decoders.names[part]
-            if decoder == "auto" and (shown := self._internal(part)) is not None:
-                pass
-            elif data is None:
-                shown = NULL
-            elif len(data) > _LARGE_BYTES or (decoder == "auto" and (data[:1] == b"\0" or self._has_header(part))):
-                raise _PendingError(self._decode(part, data))
-            else:
-                shown = _without_schema(data, decoder)
-            self._shown[part] = shown
-        return shown
+    def shown(self, part: str) -> Shown:
+        if part not in self._shown:
+            self._shown[part] = self._show(part)
+        return self._shown[part]
 
-    def tree(self, part: int) -> Any:
+    def _show(self, part: str) -> Shown:
+        data, decoder = self.data(part), self._decoders.name_for(part)
+        if decoder == "auto" and (internal := self._internal(part)) is not None:
+            return internal
+        if data is None:
+            return NULL
+        if len(data) > _LARGE_BYTES or (decoder == "auto" and (data[:1] == b"\0" or self._has_header(part))):
+            raise _PendingError(self._decode(part, data))
+        return decode(data, decoder)
+
+    def tree(self, part: str) -> Any:
         """Return the key or value parsed as JSON, or as a string if it is not JSON."""
-        tree = self._trees[part]
-        if tree is _UNKNOWN:
-            tree = self._trees[part] = self._read_tree(part)
-        return tree
+        trees = self._trees
+        if part not in trees:
+            trees[part] = self._read_tree(part)
+        return trees[part]
 
-    def _read_tree(self, part: int) -> Any:
+    def _read_tree(self, part: str) -> Any:
         data = self.data(part)
         if data and self.is_literal(part):
             if (tree := read_small_object(data)) is not None:  # the common case
@@ -198,7 +183,7 @@ class ShownRecord:
             raise _PendingError(self._parse(part, shown.text))
         return None if shown is NULL else _parsed(shown.text)
 
-    def unescaped(self, part: int) -> str:
+    def unescaped(self, part: str) -> str:
         """Return `unescaped_json` of the decoded key or value."""
         if part not in self._unescaped:
             text = self.shown(part).text
@@ -207,41 +192,41 @@ class ShownRecord:
             self._unescaped[part] = unescaped_json(text)
         return self._unescaped[part]
 
-    def _has_header(self, part: int) -> bool:
-        return bool(naming_header(PARTS[part], self.record.headers))
+    def _has_header(self, part: str) -> bool:
+        return bool(naming_header(part, self.record.headers))
 
-    def _internal(self, part: int) -> Shown | None:
+    def _internal(self, part: str) -> Shown | None:
+        """Decode a record of one of Kafka's internal topics. Its key and value can only be decoded together."""
         name = decoder_of_topic(self.topic)
         if name is None or (decoded := record_decoder(name)(self.record)).error is not None:
             return None
-        for index, tree in enumerate((decoded.key, decoded.value)):
-            self._shown[index] = NULL if tree is None else Shown("internal", json.dumps(tree, ensure_ascii=False))
-        if self._decoders.names[1 - part] != "auto":
-            self._shown[1 - part] = None
+        for each, tree in (KEY, decoded.key), (VALUE, decoded.value):
+            if self._decoders.name_for(each) == "auto":
+                self._shown[each] = NULL if tree is None else Shown("internal", json.dumps(tree, ensure_ascii=False))
         return self._shown[part]
 
-    def _decode(self, part: int, data: bytes) -> Work[None]:
-        (schemas, names), problem = self._decoders, None
+    def _decode(self, part: str, data: bytes) -> Work[None]:
+        schemas, decoder, problem = self._decoders.schemas, self._decoders.name_for(part), None
         try:
-            if names[part] == "auto" and (
-                form := (yield from schemas.of_record(self.topic, PARTS[part], data, self.record.headers))
+            if decoder == "auto" and (
+                form := (yield from schemas.of_record(self.topic, part, data, self.record.headers))
             ):
                 self._trees[part], text = yield from schemas.convert(lambda: _read(form, data), len(data))
                 self._shown[part] = Shown(SCHEMA_KINDS[form.schema.kind], text, form)
                 return
         except ValueError as error:
             problem = str(error)
-        shown = yield from schemas.aside(lambda: _without_schema(data, names[part]), len(data))
+        shown = yield from schemas.aside(lambda: decode(data, decoder), len(data))
         self._shown[part] = shown._replace(problem=problem or shown.problem)
         may_have_schema = self._has_header(part) or apparent_schema_id(data) is not None
         is_probably_a_long = schemas.has_registry and len(data) == 8  # the registry does not know the apparent id
-        if names[part] == "auto" and (problem or (may_have_schema and not is_probably_a_long)):
+        if decoder == "auto" and (problem or (may_have_schema and not is_probably_a_long)):
             self.is_undecoded = True
 
-    def _parse(self, part: int, text: str) -> Work[None]:
+    def _parse(self, part: str, text: str) -> Work[None]:
         self._trees[part] = yield from self._decoders.schemas.aside(lambda: _parsed(text), len(text))
 
-    def _unescape(self, part: int, text: str) -> Work[None]:
+    def _unescape(self, part: str, text: str) -> Work[None]:
         self._unescaped[part] = yield from self._decoders.schemas.aside(lambda: unescaped_json(text), len(text))
 
 
@@ -263,49 +248,10 @@ def _parsed(text: str) -> Any:
     """Parse JSON as programs write it: .NET may add a BOM, and Python writes NaN and Infinity, which become strings."""
     with suppress(ValueError):
         return read_exact(text)
-    if _OPENING.match(text.removeprefix(_BOM)):
+    if JSON_OPENING.match(text.removeprefix(_BOM)):
         with suppress(ValueError, RecursionError):
             return _WITH_CONSTANTS.decode(text.removeprefix(_BOM))
     return text
-
-
-def _without_schema(data: bytes, decoder: str) -> Shown:
-    if decoder == "auto":
-        shown = _guessed(data)
-        is_tree = shown.kind == "text" and _OPENING.match(shown.text) and is_json(shown.text)
-        return Shown("json", shown.text) if is_tree else shown
-    try:
-        return _decoded(data, decoder)
-    except ValueError as error:
-        return _without_schema(data, "auto")._replace(problem=f"this is not {decoder}: {error}")
-
-
-def _guessed(data: bytes) -> Shown:
-    try:
-        if not _CONTROL.search(text := data.decode()):
-            return Shown("text", text)
-    except UnicodeDecodeError:
-        pass
-    return _decoded(data, {4: "int", 8: "long"}.get(len(data), "hex"))
-
-
-def _decoded(data: bytes, decoder: str) -> Shown:
-    """Decode `data` with the named decoder. Raises ValueError if the data does not fit."""
-    if decoder == "hex":
-        return Shown("bytes", data.hex(" "))
-    if decoder == "base64":
-        return Shown(decoder, as_base64(data))
-    if decoder in NUMBERS:
-        if len(data) != (size := struct.calcsize(NUMBERS[decoder])):
-            raise ValueError(f"it has {len(data)} bytes, not {size}")
-        (number,) = struct.unpack(NUMBERS[decoder], data)
-        return Shown(decoder, str(shown_real(number, is_single=size == 4) if isinstance(number, float) else number))
-    if decoder == "uuid" and len(data) == 16:
-        return Shown(decoder, str(UUID(bytes=data)))
-    text = data.decode()
-    if decoder != "text":
-        (UUID if decoder == "uuid" else read_exact)(text)
-    return Shown("json" if decoder == "json" else "text", text)
 
 
 def _part(shown: Shown, data: bytes | None, limit: int | None) -> dict[str, Any]:

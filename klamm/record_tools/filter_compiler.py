@@ -11,7 +11,7 @@ from itertools import islice
 from typing import Any, Final, TypeVar
 
 from klamm.kproto.record_search import WORDS_MAX
-from klamm.record_tools.deserializers import ShownRecord, unescaped_json
+from klamm.record_tools.deserializers import KEY, VALUE, ShownRecord, unescaped_json
 from klamm.record_tools.filter_mistakes import doubts_about, refuse_mistakes
 from klamm.record_tools.filter_syntax import FilterError as FilterError
 from klamm.record_tools.filter_syntax import Term, alternatives_of, read_terms
@@ -99,7 +99,7 @@ def _negated(test: RecordPredicate) -> RecordPredicate:
     return lambda record: not test(record)
 
 
-def _part_contains(part: int, wanted: str) -> RecordPredicate:
+def _part_contains(part: str, wanted: str) -> RecordPredicate:
     """Return a case-insensitive substring test for the key or value. Most records are searched without decoding."""
     folded, raw = wanted.casefold(), wanted.lower().encode("utf-8", "replace")
     is_ascii, is_number = wanted.isascii(), _is_integer(wanted)
@@ -142,7 +142,8 @@ def _header_contains(name: str | None, wanted: str) -> RecordPredicate:
 
 
 def _anywhere(wanted: str) -> RecordPredicate:
-    in_key, in_value, in_header = _part_contains(0, wanted), _part_contains(1, wanted), _header_contains(None, wanted)
+    in_key, in_value = _part_contains(KEY, wanted), _part_contains(VALUE, wanted)
+    in_header = _header_contains(None, wanted)
 
     def test(candidate: ShownRecord) -> bool:
         return in_value(candidate) or in_key(candidate) or (bool(candidate.record.headers) and in_header(candidate))
@@ -171,7 +172,7 @@ def _field(term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
             lambda candidate: candidate.partition if name == "partition" else getattr(candidate.record, name),
             term._replace(op="=" if term.op == ":" else term.op, is_quoted=False),
         )
-    part = 0 if name == "key" else 1
+    part = KEY if name == KEY else VALUE
     if steps:
         return _inner_field(part, [index or key for key, index in _STEP.findall(steps)], term, on_doubt)
     if term.op == ":":
@@ -183,7 +184,7 @@ def _field(term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
     return matches
 
 
-def _inner_field(part: int, route: list[str], term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
+def _inner_field(part: str, route: list[str], term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
     if len(route) > _STEPS_MAX:
         raise FilterError(f"a field in a filter can have up to {_STEPS_MAX} levels")
     misses_left = _MISSES_CHECKED

@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.record_search import find_candidates
-from klamm.record_tools.deserializers import Decoders, ShownRecord
+from klamm.record_tools.deserializers import ALL_AUTO, Decoders, ShownRecord
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -67,7 +67,7 @@ class Selection:
 
     def _candidates(self, topic: str, records: list[Record], words: tuple[bytes, ...]) -> Sequence[int]:
         """Return the indexes of the records that need the test. The others are plain text without any of `words`."""
-        is_text_shown_as_is = self.decoders.names == ("auto", "auto") and not topic.startswith("__")
+        is_text_shown_as_is = self.decoders.names == ALL_AUTO and not topic.startswith("__")
         if words and is_text_shown_as_is:
             return find_candidates(records, (*words, _SCHEMA_HEADER))
         return range(len(records))

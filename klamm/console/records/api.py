@@ -18,7 +18,8 @@ from klamm.console.records.tail import Tail
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
 from klamm.record_tools.copying import Copy, CopyPlan
-from klamm.record_tools.deserializers import DECODERS, Decoders, ShownRecord
+from klamm.record_tools.deserializers import Decoders, ShownRecord
+from klamm.record_tools.formats import DECODERS
 from klamm.record_tools.number_sets import NumberSet, parse_offsets
 from klamm.record_tools.selection import Selection
 from klamm.schemas.exact_json import json_bytes

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from klamm.console.errors import ConsoleError
 from klamm.kproto.records import Record
-from klamm.record_tools.deserializers import NUMBERS
+from klamm.record_tools.formats import NUMBERS
 from klamm.schemas.exact_json import is_json
 from klamm.schemas.exported_records import SCHEMA_KINDS, raw_entry
 from klamm.schemas.record_json import PARTS
