@@ -14,7 +14,7 @@ from klamm.client.producing import NewRecord, Producer
 from klamm.console.errors import ConsoleError
 from klamm.console.parameters import Parameters
 from klamm.kproto.errors import KafkaError
-from klamm.record_tools.deserializers import NUMBERS
+from klamm.record_tools.formats import NUMBERS
 from klamm.runtime.steps import Pace
 from klamm.schemas.budget import Budget
 from klamm.schemas.exact_json import decimal_of, read_exact, write_exact
