@@ -15,6 +15,11 @@ from klamm.tuples import NamedTuple
 
 NO_SEQUENCE = -1
 NO_TIMESTAMP = -1
+HEADERS_MAX = 1_000_000
+"""The most headers that a record may have to be decoded. Each takes 2 bytes in a batch, but over 60 as objects.
+
+An uncompressed record within Kafka's default size limit has at most about half as many.
+"""
 
 Headers = tuple[tuple[str, bytes | None], ...]
 
@@ -175,6 +180,8 @@ def _decode_headers(data: bytes, position: int, record_end: int) -> tuple[Header
         return (), position
     if not 0 < count <= record_end - position:  # a header has at least two bytes; Kafka assumes one
         raise InvalidRecord(f"{count} headers, but only {record_end - position} bytes are left in the record")
+    if count > HEADERS_MAX:
+        raise InvalidRecord(f"a record has {count:,} headers, but klamm decodes at most {HEADERS_MAX:,}")
     headers = []
     for _ in range(count):
         name, position = _decode_bytes(data, position)

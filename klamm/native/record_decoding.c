@@ -7,6 +7,7 @@
 
 #define NO_SEQUENCE (-1)
 #define SEQUENCE_MASK 0x7FFFFFFF
+#define HEADERS_MAX 1000000 /* as in kproto/record_encoding.py */
 
 /* The fields of `RecordBases`. */
 enum { BASES_OFFSET, BASES_TIMESTAMP, BASES_SEQUENCE, BASES_LOG_APPEND_TIME, BASES_FIELDS };
@@ -51,6 +52,8 @@ static int parse_record(Reader *records, Parsed *parsed) {
     if (!parse_field(&record, &parsed->key) || !parse_field(&record, &parsed->value))
         return 0;
     if (read_number(&record, 32, &parsed->header_count) != 1 || parsed->header_count < 0)
+        return 0;
+    if (parsed->header_count > HEADERS_MAX)
         return 0;
     parsed->headers = record;
     for (int64_t i = 0; i < parsed->header_count; i++) {
