@@ -101,6 +101,11 @@ class Consumer:
                 self._idle = Backoff()
         return (yield from self._reader.read(wait_ms, limit))
 
+    def put_back(self, consumed: Sequence[Consumed]) -> None:
+        """Undo the polling of these records, as `Reader.put_back` does."""
+        assert self._reader is not None
+        self._reader.put_back(consumed)
+
     def mark_processed(self) -> None:
         """Mark the records that `poll` has returned as processed, so that the next commit includes them."""
         if self._reader is not None:

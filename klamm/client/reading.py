@@ -295,6 +295,16 @@ class Reader:
         yield from self._fetch(wait_ms)
         return (yield from self._read_fetched(count_max))
 
+    def put_back(self, consumed: Sequence[Consumed]) -> None:
+        """Undo the reading of these records, which must be the end of what the last `read` has returned."""
+        if not consumed:
+            return
+        for each in reversed(consumed):
+            self.positions[each.partition] = each.record.offset
+            self._unfinished[each.partition] = None
+        self._batches.clear()  # they begin after the new positions
+        self._open = self._damage = None
+
     def _read_fetched(self, count_max: int) -> Operation[list[Consumed]]:
         """Return the next records of the fetched batches. The result is empty only if they have no more."""
         consumed: list[Consumed] = []
