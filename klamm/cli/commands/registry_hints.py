@@ -101,7 +101,8 @@ def _record_evidence(record: Record, topic: str) -> str:
     for part, data in ("value", record.value or b""), ("key", record.key or b""):
         if headers.get(f"__{part}_schema_id"):
             return f"a record of {topic} has the header __{part}_schema_id"
-        if schema_id := apparent_schema_id(data):
+        is_long_key = part == "key" and len(data) == 8  # from 16,777,216 on, a long begins like a schema id
+        if not is_long_key and (schema_id := apparent_schema_id(data)):
             return f"a {part} of {topic} begins with what looks like schema id {schema_id}"
     return ""
 
