@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from klamm.client.operation import Denied
 from klamm.client.producing import may_be_stored
@@ -184,6 +184,15 @@ class StopSignals:
             raise KeyboardInterrupt
 
 
+class Chooser(Protocol):
+    def __call__(self, records: list[Consumed], limit: int | None, /) -> list[Consumed]:
+        """Return the records of a poll that are to be printed, and at most `limit` of them."""
+
+
+def _first(records: list[Consumed], limit: int | None) -> list[Consumed]:
+    return records[:limit]
+
+
 class RecordPrinter:
     """Prints a consumer's records, and commits the offsets of only those records that were written to the output.
 
@@ -197,11 +206,8 @@ class RecordPrinter:
         self._text, self._limit, self._idle_s = text, limit, idle_s
         self._signals = StopSignals()
 
-    def run(self, client: Client, consumer: Consumer, choose: Callable[[list[Consumed]], list[Consumed]] = list) -> int:
-        """Print records until the consumer is done, a limit is reached or a signal arrives. Returns the exit status.
-
-        `choose` gets the records of each poll, and returns those to print.
-        """
+    def run(self, client: Client, consumer: Consumer, choose: Chooser = _first) -> int:
+        """Print records until the consumer is done, a limit is reached or a signal arrives. Returns the exit status."""
         with self._signals:
             try:
                 with suppress(KeyboardInterrupt):
@@ -214,13 +220,15 @@ class RecordPrinter:
             client.run(consumer.close())
         return self._signals.status
 
-    def _print(self, client: Client, consumer: Consumer, choose: Callable[[list[Consumed]], list[Consumed]]) -> None:
+    def _print(self, client: Client, consumer: Consumer, choose: Chooser) -> None:
         last_s = None
         while not self._signals.status and self.count != self._limit and not consumer.is_done:
             limit = None if self._limit is None else self._limit - self.count
             wait_ms = _WAIT_MS if self._idle_s is None else min(_WAIT_MS, int(self._idle_s * 1000) + 1)
-            records = client.run(consumer.poll(time.monotonic() * 1000, wait_ms, limit))
-            chosen = choose(records)
+            records = client.run(consumer.poll(time.monotonic() * 1000, wait_ms))
+            chosen = choose(records, limit)
+            if len(chosen) == limit:  # the group must not commit the rest of the poll
+                consumer.put_back(records[records.index(chosen[-1]) + 1 :])
             self._signals.is_deferred = True  # the offsets of the written records must be committed
             self._write(chosen)
             consumer.mark_processed()

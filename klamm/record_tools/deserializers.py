@@ -18,7 +18,7 @@ from klamm.schemas.exact_json import (
     write_exact,
 )
 from klamm.schemas.exported_records import SCHEMA_KINDS
-from klamm.schemas.lookup import naming_header
+from klamm.schemas.lookup import NoSchemaError, naming_header
 from klamm.schemas.record_json import apparent_schema_id
 from klamm.tuples import NamedTuple
 
@@ -50,6 +50,7 @@ They are the magic byte of a value with a schema, and the high byte of a small p
 _LARGE_BYTES: Final = 50_000
 """The size above which JSON is parsed on a worker thread. Parsing this much takes a few milliseconds."""
 _WITH_CONSTANTS: Final = json.JSONDecoder(parse_float=Number, parse_int=parse_integer, parse_constant=str)
+_LONG_BYTES: Final = 8
 _BOM: Final = "\ufeff"
 _LENIENT: Final = json.JSONDecoder(strict=False)
 """A decoder that allows line breaks in a string."""
@@ -70,6 +71,14 @@ class Decoders(NamedTuple):
         return for_value if part == VALUE else for_key
 
 
+class Undecoded(NamedTuple):
+    """A key or value that was needed and seems to have a schema, but could not be decoded with it."""
+
+    part: str
+    may_be_long: bool
+    """Whether it may be a number of Kafka's LongSerializer. From 16,777,216 on, these begin like a schema id."""
+
+
 class _PendingError(Exception):
     """Raised if decoding has to wait for a schema or a worker thread.
 
@@ -84,18 +93,22 @@ class ShownRecord:
     """A record whose key and value are decoded lazily, because most filters only need the bytes.
 
     A `part` is `KEY` or `VALUE`.
+
     Call `shown`, `tree`, `unescaped` and `is_opaque` only from a function that is passed to `evaluate` or `test_now`.
     """
 
-    __slots__ = ("_decoders", "_shown", "_trees", "_unescaped", "is_undecoded", "partition", "record", "topic")
+    __slots__ = ("_decoders", "_shown", "_trees", "_unescaped", "partition", "record", "topic", "undecoded")
 
     def __init__(self, topic: str, partition: int, record: Record, decoders: Decoders) -> None:
         self.topic, self.partition, self.record, self._decoders = topic, partition, record, decoders
         self._shown: dict[str, Shown] = {}
         self._trees: dict[str, Any] = {}
         self._unescaped: dict[str, str] = {}
-        self.is_undecoded = False
-        """Whether data that may have a schema was needed, but could not be decoded."""
+        self.undecoded: tuple[Undecoded, ...] = ()
+
+    @property
+    def place(self) -> str:
+        return f"{self.topic}-{self.partition}, offset {self.record.offset}"
 
     def evaluate(self, function: Callable[[ShownRecord], Any]) -> Work[Any]:
         """Return `function(self)`.
@@ -173,20 +186,25 @@ class ShownRecord:
 
     def _read_tree(self, part: str) -> Any:
         data = self.data(part)
-        if data and self.is_literal(part):
-            if (tree := read_small_object(data)) is not None:  # the common case
-                return tree
-            if len(data) <= _LARGE_BYTES and data.startswith((b"{", b"[")):
-                return _parsed(data.decode("utf-8", "replace"))
+        if data and self.is_literal(part) and (tree := read_small_object(data)) is not None:  # the common case
+            return tree
+        text = self._json_text(part)
+        if text is not None and len(text) > _LARGE_BYTES:
+            raise _PendingError(self._parse(part, text))
+        return None if text is None else _parsed(text)
+
+    def _json_text(self, part: str) -> str | None:
+        """Return the text in which both fields and unescaped words are sought, so that the two searches agree."""
+        data = self.data(part)
+        if data and len(data) <= _LARGE_BYTES and data.startswith((b"{", b"[")) and self.is_literal(part):
+            return data.decode("utf-8", "replace")  # even if it is shown as hex, for example because of a DEL
         shown = self.shown(part)
-        if len(shown.text) > _LARGE_BYTES:
-            raise _PendingError(self._parse(part, shown.text))
-        return None if shown is NULL else _parsed(shown.text)
+        return None if shown is NULL else shown.text
 
     def unescaped(self, part: str) -> str:
         """Return `unescaped_json` of the decoded key or value."""
         if part not in self._unescaped:
-            text = self.shown(part).text
+            text = self._json_text(part) or ""
             if len(text) > _LARGE_BYTES:
                 raise _PendingError(self._unescape(part, text))
             self._unescaped[part] = unescaped_json(text)
@@ -207,6 +225,7 @@ class ShownRecord:
 
     def _decode(self, part: str, data: bytes) -> Work[None]:
         schemas, decoder, problem = self._decoders.schemas, self._decoders.name_for(part), None
+        may_be_long = len(data) == _LONG_BYTES and not self._has_header(part)
         try:
             if decoder == "auto" and (
                 form := (yield from schemas.of_record(self.topic, part, data, self.record.headers))
@@ -216,12 +235,14 @@ class ShownRecord:
                 return
         except ValueError as error:
             problem = str(error)
+            may_be_long = may_be_long and not isinstance(error, NoSchemaError)  # the registry has failed, not the data
         shown = yield from schemas.aside(lambda: decode(data, decoder), len(data))
-        self._shown[part] = shown._replace(problem=problem or shown.problem)
+        is_long_key = may_be_long and part == KEY  # far more common than a damaged key of this size
+        self._shown[part] = shown._replace(problem=problem) if problem and not is_long_key else shown
         may_have_schema = self._has_header(part) or apparent_schema_id(data) is not None
-        is_probably_a_long = schemas.has_registry and len(data) == 8  # the registry does not know the apparent id
-        if decoder == "auto" and (problem or (may_have_schema and not is_probably_a_long)):
-            self.is_undecoded = True
+        is_unknown_id = schemas.has_registry and len(data) == _LONG_BYTES  # so the data is a long
+        if decoder == "auto" and (problem or (may_have_schema and not is_unknown_id)):
+            self.undecoded += (Undecoded(part, may_be_long),)
 
     def _parse(self, part: str, text: str) -> Work[None]:
         self._trees[part] = yield from self._decoders.schemas.aside(lambda: _parsed(text), len(text))
@@ -232,7 +253,7 @@ class ShownRecord:
 
 def unescaped_json(text: str) -> str:
     """Replace the escapes in JSON by their characters, for a search. Returns "" if `text` is not JSON with escapes."""
-    if "\\" not in text or not is_json(text):
+    if "\\" not in text or not (is_json(text) or isinstance(_parsed(text), dict | list)):
         return ""
     # With all its quotes escaped, the whole document is one JSON string, which the C decoder reads at once.
     content = text.replace("\\\\", "\\u005c").replace('\\"', '"').replace('"', '\\"')
@@ -246,6 +267,8 @@ def _read(form: Form, data: bytes) -> tuple[Any, str]:
 
 def _parsed(text: str) -> Any:
     """Parse JSON as programs write it: .NET may add a BOM, and Python writes NaN and Infinity, which become strings."""
+    if text[:1].isalpha() and not text.startswith(("true", "false", "null")):  # most keys; the parser's error is slow
+        return text
     with suppress(ValueError):
         return read_exact(text)
     if JSON_OPENING.match(text.removeprefix(_BOM)):

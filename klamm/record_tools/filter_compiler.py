@@ -4,21 +4,23 @@ from __future__ import annotations
 
 import operator
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime
 from decimal import Decimal
-from itertools import islice
+from itertools import chain, islice
 from typing import Any, Final, TypeVar
 
+from klamm.client.positions import parse_time
 from klamm.kproto.record_search import WORDS_MAX
-from klamm.record_tools.deserializers import KEY, VALUE, ShownRecord, unescaped_json
+from klamm.record_tools.deserializers import KEY, VALUE, ShownRecord, Undecoded, unescaped_json
+from klamm.record_tools.field_paths import MISSING, route_of, value_at
 from klamm.record_tools.filter_mistakes import doubts_about, refuse_mistakes
+from klamm.record_tools.filter_syntax import IS_NOT_NULL, IS_NULL, Term, alternatives_of, is_number, read_terms
 from klamm.record_tools.filter_syntax import FilterError as FilterError
-from klamm.record_tools.filter_syntax import Term, alternatives_of, read_terms
+from klamm.record_tools.term_facts import FilterFacts, TermFacts
 from klamm.schemas.exact_json import Quantity, decimal_of, write_exact
 from klamm.tuples import NamedTuple
 
-_STEP: Final = re.compile(r"\.?([^.\[\]]+)|\[(\d+)\]")
 _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
     ">": operator.gt,
     "<": operator.lt,
@@ -30,39 +32,120 @@ _DOUBTS_MAX: Final = 10
 _WORD_BYTES_MAX: Final = 64
 """This limits the time of `find_candidates`, which may try each word at each byte."""
 _BACKSLASH: Final = ord("\\")
-_MISSES_CHECKED: Final = 100
-"""How many records without a filter's field are searched for a similar name."""
-_MISSING: Final = object()
+_OBSERVED_TERMS_MAX: Final = 20
+"""How many comparisons keep facts. A filter with more is generated, and mostly repeats one field."""
+_LONG_LIKE_ID_MIN: Final = 1 << 24
+"""The smallest long that begins like a schema id."""
 _NUMERIC: Final = (int, float, Quantity)
-_NUMBER: Final = re.compile(r"-?(\d{1,300}|\d{0,300}\.\d{1,300})([eE][-+]?\d{1,3})?")
+_CONTAINERS: Final = (list, dict)
 _DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
 
 RecordPredicate = Callable[[ShownRecord], bool]
+_Finder = Callable[[ShownRecord], Any]
+"""Returns the field that a term compares, or `MISSING`."""
 _Source = TypeVar("_Source")
 
 
 class RecordFilter(NamedTuple):
-    """A compiled filter. Pass `test` to `ShownRecord.evaluate`, or use a `Selection` for many records."""
+    """A compiled filter. It collects `facts` as it runs, so compile it again for each search. See `Selection`."""
 
     test: RecordPredicate
     words: tuple[bytes, ...]
     """Lower-case ASCII words, of which every match shows at least one. It is empty if the filter has no such words."""
+    doubts: list[str]
+    """The warnings that follow from the filter's text alone."""
+    facts: FilterFacts
+    parts_with_fields: frozenset[str]
+    """The parts, of key and value, in which a term looks for a field."""
+    parts_unlike_longs: frozenset[str]
+    """The parts that a term compares with something that is not a large number."""
+
+    def needs_schema(self, undecoded: Undecoded) -> bool:
+        """Return whether the filter's result for a record is unknown, because this part could not be decoded."""
+        if not undecoded.may_be_long or undecoded.part in self.parts_with_fields:
+            return True
+        # With a registry, the schema has not fitted, so this is a long. Without one, only the filter can tell.
+        return not self.facts.has_registry and undecoded.part in self.parts_unlike_longs
 
 
-def parse_filter(text: str, on_doubt: Callable[[str], object] = lambda _: None) -> RecordFilter | None:
-    """Compile a filter. Returns None for an empty filter; raises FilterError for an invalid one.
-
-    `on_doubt` gets warnings of terms that may not do what their author means, now or when they meet a record.
-    """
+def parse_filter(text: str) -> RecordFilter | None:
+    """Compile a filter. Returns None for an empty filter; raises FilterError for an invalid one."""
     terms = read_terms(text)
     if not terms:
         return None
     refuse_mistakes(terms)
     alternatives = alternatives_of(terms)
-    groups = [_all([_compiled(term, on_doubt) for term in alternative]) for alternative in alternatives]
-    for doubt in dict.fromkeys(islice(doubts_about(terms, alternatives), _DOUBTS_MAX)):
-        on_doubt(doubt)
-    return RecordFilter(_any(groups), _required_words(alternatives))
+    facts = FilterFacts()
+    test = _any(list(_compiled_alternatives(alternatives, facts)))
+    doubts = list(dict.fromkeys(islice(doubts_about(terms, alternatives), _DOUBTS_MAX)))
+    with_fields = frozenset(_name_of(term) for term in terms if term.field != _name_of(term))
+    unlike_longs = frozenset(map(_part_unlike_long, chain.from_iterable(alternatives)))
+    return RecordFilter(test, _required_words(alternatives), doubts, facts, with_fields, unlike_longs)
+
+
+def _name_of(term: Term) -> str:
+    """Return the first name of a term's field, such as `value` for `value.items[0]`."""
+    return term.field.partition(".")[0].partition("[")[0]
+
+
+def _part_unlike_long(term: Term) -> str:
+    """Return the part that a term does not expect to be a large long, or "".
+
+    A search without a field also reads the value. If that has no schema, the key is unlikely to have one.
+    """
+    if not term.field:
+        return VALUE
+    number = _number(term.text)
+    fits_long = term.is_null_comparison or (number is not None and number >= _LONG_LIKE_ID_MIN)
+    return "" if fits_long else term.field
+
+
+def _compiled_alternatives(alternatives: list[list[Term]], facts: FilterFacts) -> Iterator[RecordPredicate]:
+    equality: TermFacts | None = None  # the `id=7` before `or 8 or 9`
+    for index, alternative in enumerate(alternatives):
+        precedes_word = index + 1 < len(alternatives) and _is_one_word(alternatives[index + 1])
+        tests, observed = [], []
+        for term in alternative:
+            may_observe = len(facts.terms) < _OBSERVED_TERMS_MAX
+            compiler = _TermCompiler(term, may_observe, precedes_word and term is alternative[-1])
+            tests.append(compiler.compile())
+            if compiler.facts is not None:
+                facts.terms.append(compiler.facts)
+                observed.append(compiler.facts)
+        test = _all(tests)
+        if counted := [each for each in observed if each.term.holds_if_missing]:
+            test = _counting(test, counted)
+        last = alternative[-1]
+        if equality is not None and _is_one_word(alternative):
+            test = _noting_word(test, last.text, equality)
+        else:
+            equality = compiler.facts if last.op == "=" and not last.is_negated else None
+        yield test
+
+
+def _is_one_word(alternative: list[Term]) -> bool:
+    return len(alternative) == 1 and alternative[0].is_bare_word
+
+
+def _counting(test: RecordPredicate, counted: list[TermFacts]) -> RecordPredicate:
+    def counting(record: ShownRecord) -> bool:
+        if not test(record):
+            return False
+        for facts in counted:
+            facts.selected += 1
+        return True
+
+    return counting
+
+
+def _noting_word(test: RecordPredicate, word: str, facts: TermFacts) -> RecordPredicate:
+    def noting(record: ShownRecord) -> bool:
+        if not test(record):
+            return False
+        facts.note_or_word(record, word)
+        return True
+
+    return noting
 
 
 def _required_words(alternatives: list[list[Term]]) -> tuple[bytes, ...]:
@@ -86,11 +169,6 @@ def _any(tests: list[RecordPredicate]) -> RecordPredicate:
     return tests[0] if len(tests) == 1 else lambda record: any(test(record) for test in tests)
 
 
-def _compiled(term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
-    test = _field(term, on_doubt) if term.field else _anywhere(term.text)
-    return _negated(test) if term.is_negated else test
-
-
 def _all(tests: list[RecordPredicate]) -> RecordPredicate:
     return tests[0] if len(tests) == 1 else lambda record: all(test(record) for test in tests)
 
@@ -102,10 +180,12 @@ def _negated(test: RecordPredicate) -> RecordPredicate:
 def _part_contains(part: str, wanted: str) -> RecordPredicate:
     """Return a case-insensitive substring test for the key or value. Most records are searched without decoding."""
     folded, raw = wanted.casefold(), wanted.lower().encode("utf-8", "replace")
-    is_ascii, is_number = wanted.isascii(), _is_integer(wanted)
+    is_ascii, is_integer = wanted.isascii(), _is_integer(wanted)
 
     def is_in_bytes(data: bytes) -> bool:
-        return raw in data.lower() if is_ascii else folded in data.decode("utf-8", "replace").casefold()
+        if is_ascii and data.isascii():
+            return raw in data.lower()
+        return folded in data.decode("utf-8", "replace").casefold()  # as for a field: `strasse` finds `Straße`
 
     def test(candidate: ShownRecord) -> bool:
         data = candidate.data(part)
@@ -114,7 +194,7 @@ def _part_contains(part: str, wanted: str) -> RecordPredicate:
         if candidate.is_literal(part):
             if is_in_bytes(data):
                 return True
-            may_be_shown_as_number = is_number and len(data) in (4, 8)
+            may_be_shown_as_number = is_integer and len(data) in (4, 8)
             if _BACKSLASH not in data and not may_be_shown_as_number:
                 return False
         elif candidate.is_opaque(part) and is_in_bytes(data):
@@ -155,127 +235,148 @@ def _is_integer(text: str) -> bool:
     return text.removeprefix("-").isdecimal()
 
 
-def _field(term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
-    if term.op == "!=":  # so a record without the field matches, and no value of a repeated header may be equal
-        return _negated(_field(term._replace(op="="), on_doubt))
-    name = re.split(r"[.\[]", term.field, maxsplit=1)[0]
-    steps = term.field[len(name) :]
-    if name in ("header", "headers"):
-        return _header(steps, term)
-    if name in ("partition", "offset", "timestamp"):
-        if steps or not _is_integer(term.text):
-            unit = " of milliseconds since 1970" if name == "timestamp" else ""
+class _TermCompiler:
+    """Compiles one term. Afterwards, `facts` is set if the term keeps any."""
+
+    def __init__(self, term: Term, may_observe: bool, precedes_or_word: bool) -> None:
+        self._term = term
+        self._may_observe = may_observe
+        self._has_stray_words = precedes_or_word or bool(term.next_words)
+        self.facts: TermFacts | None = None
+
+    def compile(self) -> RecordPredicate:
+        term = self._term
+        # These two are negations, so a record without the field matches, and no value of a repeated header may fit.
+        opposite = {"!=": "=", IS_NULL: IS_NOT_NULL}.get(term.op)
+        test = self._comparison(term._replace(op=opposite or term.op)) if term.field else _anywhere(term.text)
+        return _negated(test) if term.holds_if_missing else test
+
+    def _observed(self, find: _Finder, part: str = "", route: Sequence[str] = ()) -> _Finder:
+        """Return a function like `find` that also collects the term's facts."""
+        if not self._may_observe:
+            return find
+        self.facts = TermFacts(self._term, find, part, list(route))
+        return self.facts.observe
+
+    def _note_misfit(self, value: Any) -> None:
+        if self.facts is not None:
+            self.facts.note_misfit(value)
+
+    def _comparison(self, term: Term) -> RecordPredicate:
+        name = _name_of(term)
+        path = term.field[len(name) :]
+        if name in ("header", "headers"):
+            return self._header(path, term)
+        if name in ("partition", "offset", "timestamp"):
+            return self._position(name, term)
+        part = KEY if name == KEY else VALUE
+        return self._inner_field(part, route_of(path), term) if path else self._whole_part(part, term)
+
+    def _position(self, name: str, term: Term) -> RecordPredicate:
+        def find(candidate: ShownRecord) -> Any:
+            return candidate.partition if name == "partition" else getattr(candidate.record, name)
+
+        if term.field == "timestamp" and _DAY.match(term.text):
+            term = term._replace(text=str(_timestamp_ms(term)))
+        if term.field != name or not _is_integer(term.text):
+            unit = " of milliseconds since 1970, or a time such as 2026-12-24T18:00Z" if name == "timestamp" else ""
             raise FilterError(f"{name} needs a number{unit}: {term.source}")
-        if name == "timestamp" and re.fullmatch("1[0-9]{9}", term.text):
-            on_doubt(f"`{term.source}` compares milliseconds since 1970. Seconds need three more zeros")
-        return _compared(
-            lambda candidate: candidate.partition if name == "partition" else getattr(candidate.record, name),
-            term._replace(op="=" if term.op == ":" else term.op, is_quoted=False),
+        term = term._replace(op="=" if term.op == ":" else term.op, is_quoted=False)
+        return _compared(self._observed(find) if self._has_stray_words else find, term)
+
+    def _whole_part(self, part: str, term: Term) -> RecordPredicate:
+        def find(candidate: ShownRecord) -> Any:
+            return candidate.tree(part)
+
+        if term.op == ":":
+            return _part_contains(part, term.text)
+        has_facts = self._has_stray_words or term.op in _ORDERS  # a key or value is never missing
+        on_misfit = self._note_misfit if term.op in _ORDERS else _ignore
+        matches = _compared(self._observed(find) if has_facts else find, term, on_misfit)
+        if term.op == "=" and term.is_quoted:  # text that happens to be JSON, such as `null`, also equals itself
+            raw = term.text.encode("utf-8", "replace")
+            return lambda candidate: matches(candidate) or candidate.data(part) == raw
+        return matches
+
+    def _inner_field(self, part: str, route: list[str], term: Term) -> RecordPredicate:
+        if len(route) > _STEPS_MAX:
+            raise FilterError(f"a field in a filter can have up to {_STEPS_MAX} levels")
+        only_name = route[0] if len(route) == 1 else None
+
+        def find(candidate: ShownRecord) -> Any:
+            tree = candidate.tree(part)
+            if only_name is not None and type(tree) is dict:  # the common case, without the cost of a call
+                return tree.get(only_name, MISSING)
+            return value_at(tree, route)
+
+        field_of = self._observed(find, part, route)
+
+        def unless_number(candidate: ShownRecord) -> Any:
+            """Hide a number, which is neither above nor below a text such as `10k` or a date."""
+            value = field_of(candidate)
+            if isinstance(value, bool) or not isinstance(value, int | float):
+                return value
+            self._note_misfit(value)
+            return MISSING
+
+        is_order_of_texts = term.op in _ORDERS and _number(term.text) is None
+        return _compared(unless_number if is_order_of_texts else field_of, term, self._note_misfit)
+
+    def _header(self, path: str, term: Term) -> RecordPredicate:
+        """Return a test that any value of a repeated header can pass."""
+        name = path[1:]
+        if term.op == ":" and not name:
+            return _header_contains(None, term.text)
+        if not path:
+            advice = "needs a header's name, as in headers.trace=ab, or a colon: headers:ab"
+            raise FilterError(f"`{term.source[:50]}` {advice}")
+
+        def find(candidate: ShownRecord) -> Any:
+            for header, data in candidate.record.headers:
+                if header == name:
+                    return _header_text(data)
+            return MISSING
+
+        first_value = self._observed(find, route=[name])
+        if term.op == ":":
+            contains = _header_contains(name, term.text)
+            return lambda candidate: first_value(candidate) is not MISSING and contains(candidate)
+        matches = _compared(_header_text, term, self._note_misfit)
+        return lambda candidate: (
+            first_value(candidate) is not MISSING
+            and any(matches(data) for header, data in candidate.record.headers if header == name)
         )
-    part = KEY if name == KEY else VALUE
-    if steps:
-        return _inner_field(part, [index or key for key, index in _STEP.findall(steps)], term, on_doubt)
-    if term.op == ":":
-        return _part_contains(part, term.text)
-    matches: RecordPredicate = _compared(lambda candidate: candidate.tree(part), term)
-    if term.op == "=" and term.is_quoted:  # text that happens to be JSON, such as `null`, also equals itself
-        raw = term.text.encode("utf-8", "replace")
-        return lambda candidate: matches(candidate) or candidate.data(part) == raw
-    return matches
 
 
-def _inner_field(part: str, route: list[str], term: Term, on_doubt: Callable[[str], object]) -> RecordPredicate:
-    if len(route) > _STEPS_MAX:
-        raise FilterError(f"a field in a filter can have up to {_STEPS_MAX} levels")
-    misses_left = _MISSES_CHECKED
-
-    def field_of(candidate: ShownRecord) -> Any:
-        nonlocal misses_left
-        tree = candidate.tree(part)
-        value = _at(tree, route)
-        if value is _MISSING and misses_left:
-            misses_left -= 1
-            if similar := _similar_name(tree, route):
-                misses_left = 0
-                on_doubt(f"a record has no field {term.field[:100]}, but it has the similar name {similar[:100]}")
-        return value
-
-    if term.op not in _ORDERS or _number(term.text) is not None:
-        return _compared(field_of, term)
-    has_warned = False
-
-    def unless_number(candidate: ShownRecord) -> Any:
-        """Hide a number, which is neither above nor below a text such as `10k` or a date."""
-        nonlocal has_warned
-        value = field_of(candidate)
-        if isinstance(value, bool) or not isinstance(value, int | float):
-            return value
-        if not has_warned:
-            has_warned = True
-            on_doubt(f"`{term.source}` is false where the field is a number, such as {value!r}: compare it with one")
-        return _MISSING
-
-    return _compared(unless_number, term)
-
-
-def _header(steps: str, term: Term) -> RecordPredicate:
-    """Return a test that any value of a repeated header can pass."""
-    name = steps[1:]
-    if term.op == ":":
-        return _header_contains(name or None, term.text)
-    if not steps:
-        raise FilterError(f"`{term.source[:50]}` needs a header's name, as in headers.trace=ab, or a colon: headers:ab")
-    matches = _compared(_header_text, term)
-    return lambda candidate: any(matches(data) for header, data in candidate.record.headers if header == name)
+def _timestamp_ms(term: Term) -> int:
+    """Parse the ISO 8601 time of a `timestamp` term. Raises FilterError."""
+    if term.op not in _ORDERS and _DAY.fullmatch(term.text):
+        raise FilterError(f"`{term.source}` would compare with midnight only: give a range, with timestamp>= and <")
+    try:
+        return parse_time(term.text)
+    except (ValueError, OverflowError):
+        raise FilterError(f"`{term.source[:50]}` needs a time such as 2026-12-24 or 2026-12-24T18:00Z") from None
 
 
 def _header_text(data: bytes | None) -> str | None:
     return None if data is None else data.decode("utf-8", "replace")
 
 
-def _at(value: Any, route: list[str]) -> Any:
-    """Return the value at the path `route` in a JSON value, or `_MISSING`.
-
-    A name can contain dots, as in the console's columns: `http.status` also finds `{"http.status": 200}`.
-    """
-    if not route:
-        return value
-    if isinstance(value, list):
-        step = route[0]
-        if step.isdecimal() and len(step) < 10 and int(step) < len(value):
-            return _at(value[int(step)], route[1:])
-    elif isinstance(value, dict):
-        if len(route) == 1:
-            return value.get(route[0], _MISSING)
-        for count in range(1, len(route) + 1):
-            name = ".".join(route[:count])
-            if name in value and (found := _at(value[name], route[count:])) is not _MISSING:
-                return found
-    return _MISSING
+def _ignore(value: Any) -> None:
+    pass
 
 
-def _similar_name(value: Any, route: list[str]) -> str:
-    """Return a field that differs from the route's first missing name only in case or underscores, or "".
-
-    For example, Protobuf's `order_ref` is often known by its JSON name, `orderRef`.
-    """
-    for step in route:
-        inner = _at(value, [step])
-        if inner is _MISSING and isinstance(value, dict):
-            wanted = step.replace("_", "").lower()
-            return next((name for name in islice(value, 1000) if name.replace("_", "").lower() == wanted), "")
-        value = inner
-    return ""
-
-
-def _compared(find: Callable[[_Source], Any], term: Term) -> Callable[[_Source], bool]:
-    """Return a test that compares the field selected by `find` with the term's text. The operator is not `!=`.
+def _compared(
+    find: Callable[[_Source], Any], term: Term, on_misfit: Callable[[Any], None] = _ignore
+) -> Callable[[_Source], bool]:
+    """Return a test that compares the field selected by `find` with the term's text. The operator is not a negation.
 
     Numbers are compared exactly, and times chronologically. An Avro date or time can also be compared as its underlying
-    number.
+    number. `on_misfit` gets each field whose type cannot be compared with the text.
     """
     op, wanted = term.op, term.text
     number, moment, folded = _number(wanted), _moment(wanted), wanted.casefold()
+    fits_container = term.is_null_comparison or wanted.startswith(("[", "{"))
 
     def sides(value: Any) -> tuple[Any, Any]:
         if number is not None and (op in _ORDERS or isinstance(value, _NUMERIC)):
@@ -283,30 +384,39 @@ def _compared(find: Callable[[_Source], Any], term: Term) -> Callable[[_Source],
             return own_number, number
         if moment is not None and isinstance(value, str) and (own := _moment(value)) is not None:
             return own, moment
+        if isinstance(value, _CONTAINERS) and not fits_container:
+            on_misfit(value)
         return _text(value), wanted
 
     def equals(candidate: _Source) -> bool:
-        if (value := find(candidate)) is _MISSING:
+        if (value := find(candidate)) is MISSING:
             return False
         own, other = sides(value)
         return bool(own == other)
 
     def is_in_order(candidate: _Source) -> bool:
-        if (value := find(candidate)) is _MISSING or value is None:
+        if (value := find(candidate)) is MISSING or value is None:
             return False
         own, other = sides(value)
-        return own is not None and _ORDERS[op](own, other)
+        if own is None:
+            on_misfit(value)
+            return False
+        return _ORDERS[op](own, other)
 
     def equals_as_text(value: Any) -> bool:
-        return value is not _MISSING and value is not None and _text(value) == wanted
+        if isinstance(value, _CONTAINERS) and not fits_container:
+            on_misfit(value)
+        return value is not MISSING and value is not None and _text(value) == wanted
 
     is_time_with_space = moment is not None and " " in wanted  # it needs its quotes, so they do not ask for text
     if op == "=" and term.is_quoted and not is_time_with_space:
         return lambda candidate: equals_as_text(find(candidate))
+    if op == IS_NOT_NULL:
+        return lambda candidate: (value := find(candidate)) is not MISSING and value is not None
     if op == "=":
         return equals
     if op == ":":
-        return lambda candidate: (value := find(candidate)) is not _MISSING and folded in _text(value).casefold()
+        return lambda candidate: (value := find(candidate)) is not MISSING and folded in _text(value).casefold()
     return is_in_order
 
 
@@ -317,7 +427,7 @@ def _text(value: Any) -> str:
 def _number(value: Any) -> int | Decimal | None:
     if type(value) is int:
         return value
-    return None if isinstance(value, str) and not _NUMBER.fullmatch(value) else decimal_of(value)
+    return None if isinstance(value, str) and not is_number(value) else decimal_of(value)
 
 
 def _moment(text: str) -> datetime | None:

@@ -11,23 +11,34 @@ from collections.abc import Iterator
 from itertools import chain, pairwise
 from typing import Final
 
-from klamm.record_tools.filter_syntax import AND, FIELD, FIELD_NAME, OPERATOR, OR, ORDERS, FilterError, Term, quoted
+from klamm.record_tools.filter_syntax import (
+    AND,
+    DOTTED_FIELD,
+    FIELD,
+    FIELD_NAME,
+    OPERATOR,
+    OR,
+    ORDERS,
+    FilterError,
+    Term,
+    has_value_form,
+    quoted,
+)
 
 _SHOWN_CHARACTERS: Final = 80
-_PATH: Final = rf"{FIELD_NAME}\.[\w.\[\]-]{{1,200}}+"
-_OPERATORS: Final = "the operators are = != < <= > >= and : for 'contains'"
+_OPERATORS: Final = "the operators are = != < <= > >=, : for 'contains', `is null` and `is not null`"
 _SIGNS: Final = (",", ";", "&", "|")
 _SEPARATORS: Final = "separate terms with spaces, as in `value.a=1 and value.b=2`"
 _GROUPS: Final = "parentheses do not group terms: write `A C or B C` for `(A or B) C`, and `-A or -B` for `-(A B)`"
 
 _MISTAKES: Final = (
-    (rf"^-?\(+[-!]?(?:{FIELD}{OPERATOR}|{_PATH}$)", _GROUPS),
+    (rf"^-?\(+[-!]?(?:{FIELD}{OPERATOR}|{DOTTED_FIELD}$)", _GROUPS),
     (rf"^-?[!+]+\(*{FIELD}{OPERATOR}", "only a minus can precede a term, and negates it, as in -value.id=7"),
     # `&key=` alone is no mistake, because it occurs in URLs.
-    (rf"(?:&&|\|\|)[-!]?{FIELD_NAME}{OPERATOR}|[,;&|][-!]?{_PATH}(?:{OPERATOR}|$)", _SEPARATORS),
+    (rf"(?:&&|\|\|)[-!]?{FIELD_NAME}{OPERATOR}|[,;&|][-!]?{DOTTED_FIELD}(?:{OPERATOR}|$)", _SEPARATORS),
     # `value=<order>`, `value:<34>1` and `value.path=~/x` have a text, so the signs only count before a number or quote.
     (rf"""^-?{FIELD}\s*+(?:===|!==|<>|(?:=[<>]|:[<>]=?)(?:-?\d[^>]*+$|["'])|=~["'])""", _OPERATORS),
-    (rf"^-?{_PATH}(?:!?~|[*^$]=)", _OPERATORS),
+    (rf"^-?{DOTTED_FIELD}(?:!?~|[*^$]=)", _OPERATORS),
     (  # `key>2020_01_15` compares with a text
         rf"^-?{FIELD}\s*+[<>]=?\s*+-?(?:[$€£]\d|\d+[,'][\d,'.]*+$|\d{{1,3}}(?:_\d{{3}})++(?:\.\d++)?$)",
         "write a number with only digits and a decimal point, such as 1000 or 12.5",
@@ -39,7 +50,8 @@ _MISTAKES: Final = (
 )
 """Patterns for one term as it was written, each with the advice."""
 _REFUSED: Final = [(re.compile(pattern), advice) for pattern, advice in _MISTAKES]
-_FIELD_PATH: Final = re.compile(_PATH)
+_FIELD_PATH: Final = re.compile(DOTTED_FIELD)
+_INNER_FIELD: Final = re.compile(rf"(?={FIELD_NAME}[.\[]){FIELD}")
 _FOREIGN_OPERATOR: Final = re.compile(
     r"(?:not )?(?:in|i?like|contains|between|matches|startswith|endswith)\b|is (?:not )?null\b|[=!]?~", re.IGNORECASE
 )
@@ -48,7 +60,7 @@ _APPARENT_COMPARISON: Final = re.compile(
 )
 """Matches `status=failed`, `.total>5`, `>5` and `5<value.total`, but not `http://host`, `<order>` or `12:30`."""
 _APPARENT_OPERATOR: Final = re.compile(r"[=!<>&|~]+$|!\S|(?i:not|xor)$")
-_APPARENT_SYNTAX: Final = re.compile(rf"[*'`\u2018\u201c\u201e].|.*\*$|{_PATH}$|\[.*,")
+_APPARENT_SYNTAX: Final = re.compile(rf"[*'`\u2018\u201c\u201e].|.*\*$|{DOTTED_FIELD}$|\[.*,")
 """Matches a wildcard, other quotes, a second field, or a list."""
 _APPARENT_VALUE: Final = re.compile(
     r"(?:True|TRUE|False|FALSE|None|NULL)$|\d+[,_]\d{3}|\d+,\d|[~!<>]=?\d|\w+\|\w|/.+/$"
@@ -65,7 +77,7 @@ def refuse_mistakes(terms: list[Term]) -> None:
             if pattern.search(syntax):
                 raise _refusal([term], advice)
     for index, (term, following) in enumerate(pairwise(terms)):
-        if term.is_word and _FIELD_PATH.fullmatch(term.text):  # `value.name is not null`
+        if term.is_word and _FIELD_PATH.fullmatch(term.text):  # `value.name like ann`
             operator = " ".join(each.source for each in terms[index + 1 : index + 4])
             if _FOREIGN_OPERATOR.match(operator):
                 raise _refusal([term, following], _OPERATORS)
@@ -88,8 +100,19 @@ def refuse_mistakes(terms: list[Term]) -> None:
 
 
 def doubts_about(terms: list[Term], alternatives: list[list[Term]]) -> Iterator[str]:
-    """Yield a warning for each part that is taken as plain text, although it looks like syntax."""
+    """Yield a warning for each part that is valid, but looks as if it meant something else."""
+    for index, (term, following) in enumerate(pairwise(terms)):
+        # `(not value.a=1` has no partner if the closing parenthesis went to a value, as in `value.b:(x)`.
+        if term.is_word and term.text.startswith("(") and ")" not in term.text and following.field:
+            yield _doubt(term.text, "Parentheses do not group terms")
+        is_field = term.is_word and following.is_keyword("is") and _INNER_FIELD.fullmatch(term.text)
+        if is_field and any(each.is_keyword("null") for each in terms[index + 2 : index + 4]):  # `value.@id is null`
+            yield _doubt(term.text, f"To require a value in this field, write {has_value_form(term.text[:50])}")
     for term in chain.from_iterable(alternatives):
+        if term.field == "timestamp" and re.fullmatch("1[0-9]{9}", term.text):
+            yield f"`{term.source[:50]}` compares milliseconds since 1970. Seconds need three more zeros"
+        if term.field == "timestamp" and re.fullmatch(r"20\d\d[01]\d[0-3]\d", term.text):
+            yield f"`{term.source[:50]}` compares milliseconds since 1970. Write a date as 2026-12-24"
         if not term.is_quoted and (advice := _advice_for_text(term)):
             yield _doubt(term.text, advice)
     for first, *rest in _parenthesized(terms):

@@ -3,7 +3,7 @@
     filter       = alternative { ("or" | "||") alternative }
     alternative  = term { ["and" | "&&"] term }
     term         = ["-"] text | ["-" | "not"] comparison
-    comparison   = field operator text
+    comparison   = field operator text | field "is" ["not"] "null"
     field        = ("key" | "value") { "." NAME | "[" INDEX "]" } | "headers" ["." NAME]
                    | "partition" | "offset" | "timestamp"
     operator     = ":" | "=" | "==" | "!=" | "<" | "<=" | ">" | ">="
@@ -11,22 +11,32 @@
 
 Keywords ignore case, and an operator may have spaces around it. A word ends only at whitespace, so `O'Brien` and
 `(retry)` are words. Almost any text therefore parses, and `filter_mistakes.py` looks for what was meant otherwise.
+`is null` only counts after a field that matches `DOTTED_FIELD`, so `key is null` searches for three words.
 """
 
 from __future__ import annotations
 
 import re
+from itertools import takewhile
 from typing import Final
 
 from klamm.tuples import NamedTuple
 
 FIELD_NAME: Final = "(?:key|value|headers?|partition|offset|timestamp)"
 FIELD: Final = rf"""{FIELD_NAME}(?:[.\[][^\s:=!<>"]*+)?"""
+DOTTED_FIELD: Final = rf"{FIELD_NAME}\.[\w.\[\]-]{{1,200}}+"
 OPERATOR: Final = "(?:==|!=|>=|<=|[:=><])"
 ORDERS: Final = (">", "<", ">=", "<=")
 OR: Final = ("or", "||")
 AND: Final = ("and", "&&")
+IS_NULL: Final = "is null"
+IS_NOT_NULL: Final = "is not null"
 _TERMS_MAX: Final = 100_000
+_NEXT_WORDS_MAX: Final = 10
+_NUMBER: Final = re.compile(r"-?(\d{1,300}|\d{0,300}\.\d{1,300})([eE][-+]?\d{1,3})?")
+_NULL_TEST: Final = re.compile(
+    rf"(?P<negation>-|(?i:not)\s++)?(?P<field>{DOTTED_FIELD})\s++(?i:is\s++(?P<not>not\s++)?null)(?!\S)"
+)
 _COMPARISON: Final = re.compile(rf"(?P<field>{FIELD})(?P<before>\s*+)(?P<op>{OPERATOR})(?P<after>\s*+)")
 _TERM_END: Final = re.compile(rf"\Z|(?i:or|and|\|\||&&)(?!\S)|(?:-|(?i:not)\s++)?{FIELD}\s*+{OPERATOR}")
 """What cannot be the text after an operator and a space. In `headers.trace: or key=1`, the text is empty."""
@@ -56,10 +66,26 @@ class Term(NamedTuple):
     op: str
     text: str
     is_quoted: bool
+    next_words: tuple[str, ...] = ()
+    """The bare words directly after an unquoted comparison. A shell may have removed the quotes that joined them."""
 
     @property
     def is_word(self) -> bool:
         return not self.field and not self.is_quoted
+
+    @property
+    def is_bare_word(self) -> bool:
+        """Whether this is a search for a word that has neither quotes nor a minus."""
+        return self.is_word and not self.is_negated and not self.is_keyword(*OR, *AND)
+
+    @property
+    def is_null_comparison(self) -> bool:
+        return self.op in ("=", "!=") and self.text == "null" and not self.is_quoted
+
+    @property
+    def holds_if_missing(self) -> bool:
+        """Whether a record without the field passes this comparison."""
+        return (self.op in ("!=", IS_NULL)) != self.is_negated
 
     def is_keyword(self, *keywords: str) -> bool:
         return self.source.lower() in keywords
@@ -75,7 +101,7 @@ def read_terms(text: str) -> list[Term]:
         term = _read_term(text, position)
         terms.append(term)
         position = _after_space(text, position + len(term.source))
-    return terms
+    return [_with_next_words(terms, index) for index in range(len(terms))]
 
 
 def alternatives_of(terms: list[Term]) -> list[list[Term]]:
@@ -98,6 +124,27 @@ def quoted(text: str) -> str:
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
+def is_number(text: str) -> bool:
+    return _NUMBER.fullmatch(text) is not None
+
+
+def has_value_form(field: str, *, is_negated: bool = False) -> str:
+    """Write the filter for "the field exists and is not null", or for its opposite."""
+    if re.fullmatch(DOTTED_FIELD, field):
+        return f"{field} {IS_NULL if is_negated else IS_NOT_NULL}"
+    return f'{field}=null or -{field}:""' if is_negated else f'{field}:"" {field}!=null'
+
+
+def _with_next_words(terms: list[Term], index: int) -> Term:
+    term = terms[index]
+    # `name:Ann Lee` also finds Ann Lee, so the missing quotes do little harm, unless the term is negated.
+    if not term.field or term.is_quoted or not term.text or (term.op == ":" and not term.is_negated):
+        return term
+    following = terms[index + 1 : index + 1 + _NEXT_WORDS_MAX]
+    words = tuple(each.text for each in takewhile(lambda each: each.is_bare_word, following))
+    return term._replace(next_words=words) if words else term
+
+
 def _without_and(terms: list[Term]) -> list[Term]:
     """Drop each `and` between two terms. At the edge of a plain search, such as `and then`, it is a word."""
     first, last = terms[0], terms[-1]
@@ -116,6 +163,8 @@ def _after_space(text: str, position: int) -> int:
 
 
 def _read_term(text: str, start: int) -> Term:
+    if test := _NULL_TEST.match(text, start):
+        return Term(test[0], bool(test["negation"]), test["field"], IS_NOT_NULL if test["not"] else IS_NULL, "", False)
     negation = _NOT.match(text, start)
     position = negation.end() if negation else start
     field = op = ""

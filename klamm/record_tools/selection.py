@@ -8,14 +8,17 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.record_search import find_candidates
 from klamm.record_tools.deserializers import ALL_AUTO, Decoders, ShownRecord
+from klamm.record_tools.field_paths import MISSING
+from klamm.record_tools.filter_warnings import Stage, judge
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from klamm.client.reading import Consumed
     from klamm.kproto.records import Record
     from klamm.kproto.request import TopicPartition
     from klamm.record_tools.filter_compiler import RecordFilter
+    from klamm.record_tools.term_facts import FilterFacts
     from klamm.runtime.steps import Work
 
 _SCHEMA_HEADER: Final = b"_schema_id"
@@ -23,47 +26,121 @@ _SCHEMA_HEADER: Final = b"_schema_id"
 
 It is searched for like a filter's word, so that a record with such a header is always decoded and tested.
 """
+_SURVEYED_RECORDS: Final = 1000
+"""How many records are searched for a field that a term has not found in the records that reached it."""
 
 
 class Selection:
-    """Selects the records that match `record_filter`, a result of `parse_filter`."""
+    """Selects the records that match `record_filter`, a result of `parse_filter`, and warns of what it cannot compare.
 
-    def __init__(self, record_filter: RecordFilter | None, decoders: Decoders) -> None:
+    Each warning is added to `warnings` and passed to `on_warning`, once. Most have to wait until the reader calls
+    `review`, because a field that is missing so far may still appear.
+    """
+
+    def __init__(
+        self,
+        record_filter: RecordFilter | None,
+        decoders: Decoders,
+        on_warning: Callable[[str], object] = lambda text: None,
+    ) -> None:
         self._filter = record_filter
         self.decoders = decoders
         self.warnings: list[str] = []
+        self._on_warning = on_warning
+        self._warned_subjects: set[str] = set()
+        self._surveys_left = _SURVEYED_RECORDS
+        if record_filter is not None:
+            record_filter.facts.has_registry = decoders.schemas.has_registry
+            for text in record_filter.doubts:
+                self._warn(text)
 
     @property
     def has_filter(self) -> bool:
         return self._filter is not None
 
-    def matching(self, consumed: list[Consumed]) -> Work[list[Consumed]]:
+    @property
+    def has_undecoded(self) -> bool:
+        """Whether a record may have been misjudged, because the filter needed its schema and could not apply it."""
+        return self._filter is not None and bool(self._filter.facts.first_undecoded)
+
+    def review(self, *, is_done: bool) -> None:
+        """Give the warnings that are due now that the reader is done, or else has reached a limit or is waiting."""
+        self._judge(Stage.DONE if is_done else Stage.PAUSED)
+
+    def _judge(self, stage: Stage) -> None:
         if self._filter is None:
-            return consumed
-        chosen = []
+            return
+        for doubt in judge(self._filter.facts, stage, self._warned_subjects):
+            self._warned_subjects.add(doubt.subject)
+            self._warn(doubt.text)
+
+    def _warn(self, text: str) -> None:
+        self.warnings.append(text)
+        self._on_warning(text)
+
+    def matching(self, consumed: list[Consumed], limit: int | None = None) -> Work[list[Consumed]]:
+        """Return the matches. The records after the match that reaches `limit` are not tested."""
+        if self._filter is None:
+            return consumed[:limit]
+        chosen: list[Consumed] = []
         for partition, group in groupby(consumed, attrgetter("partition")):
             of_partition = list(group)
-            indexes = yield from self.matching_indexes(partition, [each.record for each in of_partition])
+            room = None if limit is None else limit - len(chosen)
+            indexes = yield from self.matching_indexes(partition, [each.record for each in of_partition], room)
             chosen += [of_partition[index] for index in indexes]
+            if len(chosen) == limit:
+                break
         return chosen
 
-    def matching_indexes(self, partition: TopicPartition, records: list[Record]) -> Work[Sequence[int]]:
-        """Return the indexes of the matches among records of one partition."""
+    def matching_indexes(
+        self, partition: TopicPartition, records: list[Record], limit: int | None = None
+    ) -> Work[Sequence[int]]:
+        """Return the indexes of up to `limit` matches among records of one partition."""
         if self._filter is None:
-            return range(len(records))
+            return range(len(records))[:limit]
         topic, number = partition
-        test = self._filter.test
+        test, facts = self._filter.test, self._filter.facts
         matches = []
+        tested_count = len(records)
         for index in self._candidates(topic, records, self._filter.words):
             shown = ShownRecord(topic, number, records[index], self.decoders)
             is_match = shown.test_now(test)  # most records need no waiting, and so no generator
             if is_match is None:
                 is_match = yield from shown.evaluate(test)
+            if shown.undecoded and not facts.first_undecoded and any(map(self._filter.needs_schema, shown.undecoded)):
+                facts.first_undecoded = shown.place
             if is_match:
                 matches.append(index)
-            if shown.is_undecoded and not self.warnings:
-                self._warn_of_undecoded(shown)
+                if len(matches) == limit:
+                    tested_count = index + 1
+                    break
+        facts.records += tested_count
+        if facts.terms or facts.first_undecoded:
+            yield from self._survey(facts, partition, records, has_tested_all=tested_count == len(records))
+            self._judge(Stage.READING)
         return matches
+
+    def _survey(
+        self, facts: FilterFacts, partition: TopicPartition, records: list[Record], *, has_tested_all: bool
+    ) -> Work[None]:
+        """Look for the fields that their terms have never found, in the records that have not reached these terms.
+
+        In `key=a value.error=timeout`, `error` is no typo if only records with other keys have it.
+        """
+        unfound = [
+            term
+            for term in facts.terms
+            if term.absent and not term.is_field_known and not (has_tested_all and term.tested == facts.records)
+        ]
+        if not unfound:
+            return
+        surveyed = records[: self._surveys_left]
+        self._surveys_left -= len(surveyed)
+        for record in surveyed:
+            shown = ShownRecord(*partition, record, self.decoders)
+            for term in unfound:
+                if not term.exists_elsewhere:
+                    term.exists_elsewhere = (yield from shown.evaluate(term.find)) is not MISSING
 
     def _candidates(self, topic: str, records: list[Record], words: tuple[bytes, ...]) -> Sequence[int]:
         """Return the indexes of the records that need the test. The others are plain text without any of `words`."""
@@ -71,9 +148,3 @@ class Selection:
         if words and is_text_shown_as_is:
             return find_candidates(records, (*words, _SCHEMA_HEADER))
         return range(len(records))
-
-    def _warn_of_undecoded(self, shown: ShownRecord) -> None:
-        warning = f"the filter could not decode {shown.topic}-{shown.partition}, offset {shown.record.offset}"
-        if not self.decoders.schemas.has_registry:
-            warning += ". If it has a schema, pass --registry to klamm"
-        self.warnings.append(warning)

@@ -159,7 +159,9 @@ def selected(text, records):
     """Return the offsets that klamm selects, or None if it refuses the filter, and what it has said."""
     with redirect_stderr(io.StringIO()) as said:
         try:
-            chosen = run_to_completion(selection_of(text, None).matching(records))
+            selection = selection_of(text, None)
+            chosen = run_to_completion(selection.matching(records))
+            selection.review(is_done=True)
         except ValueError as error:
             return None, str(error)
     return [each.record.offset for each in chosen], said.getvalue()

@@ -56,6 +56,10 @@ def test_an_honest_search_is_not_refused(text, warns):
     assert (is_found, "as plain text" in said) == (True, warns)
 
 
+def test_a_parenthesis_without_a_partner_gets_a_warning():
+    assert "Parentheses do not group" in search("(NOT value.a<1 AND value.name:(re)", '{"a": 2, "name": "(re"}')[1]
+
+
 def test_a_long_filter_has_few_warnings():
     assert search(" ".join(f"a={number}" for number in range(100)), "")[1].count("\n") == 10
 
@@ -67,7 +71,9 @@ def test_a_long_filter_has_few_warnings():
         ("(a or b) c", "A C or B C"),
         ("-(a b)", "-A or -B"),
         ("value.a => 5", ">="),
-        ("value.a is not null", "!="),
+        ("value.a like ann", "contains"),
+        ("timestamp=2026-12-24", "a range"),
+        ("timestamp>2026-13-45", "2026-12-24"),
         ("value.a=1 and", "each side"),
         ("key=a and not b", "minus"),
         ("value.a:>5", ">="),

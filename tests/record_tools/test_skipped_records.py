@@ -28,12 +28,13 @@ def random_record(chance, offset):
 
 
 def outcome(text, topic, names, records, *, may_skip):
-    doubts = []
-    record_filter = parse_filter(text, doubts.append)
+    record_filter = parse_filter(text)
     if not may_skip:
         record_filter = record_filter._replace(words=())
     selection = Selection(record_filter, Decoders(Schemas(None), names))
-    return run_to_completion(selection.matching_indexes((topic, 0), records)), selection.warnings, doubts
+    matches = run_to_completion(selection.matching_indexes((topic, 0), records))
+    selection.review(is_done=True)
+    return matches, selection.warnings
 
 
 def test_skipping_changes_no_result():

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import argparse
+import math
 import os
 import re
 import sys
+import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.commands.consume_notices import Notices
@@ -37,6 +39,7 @@ from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
     from klamm.cli.commands.registry_client import RegistryClient
+    from klamm.record_tools.selection import Selection
 
 _EPILOG: Final = f"""\
 Prints one value per line, and an empty line for null. On a terminal, control characters are escaped. A group resumes
@@ -67,6 +70,8 @@ _FIELDS: Final[dict[bytes, Callable[[Consumed], bytes | None]]] = {
 }
 _VALUE_LINE: Final = [b"%v", b"\n"]
 """The default format."""
+_REVIEW_S: Final = 1.0
+"""How often a filter may warn if the command has no end to wait for."""
 _DECODED: Final = {b"%k": "key", b"%v": "value", b"%s": "value"}
 _ESCAPES: Final = {b"%%": b"%", b"\\n": b"\n", b"\\r": b"\r", b"\\t": b"\t", b"\\\\": b"\\"}
 
@@ -138,46 +143,58 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
     )
     registry = open_registry(args)
     printer = RecordPrinter(_text(args, registry), args.max_messages, args.idle)
+    notices = Notices(client, args)
+    choice = _Choice(args, registry, notices)
     try:
-        with closing(Notices(client, args)) as notices:
-            status = printer.run(client, consumer, _chooser(args, registry, notices))
+        with closing(notices):
+            status = printer.run(client, consumer, choice.choose)
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes stdout again at exit
+        with suppress(BrokenPipeError):  # after `2>&1`
+            choice.review(is_done=False)
         return 0
+    choice.review(is_done=printer.count != args.max_messages or consumer.is_done)
     if args.exit and printer.has_timed_out and not consumer.is_done:
         report(f"stopped before the end, because no record has arrived for {args.idle:g} s")
     return status
 
 
-def _chooser(
-    args: argparse.Namespace, registry: RegistryClient | None, notices: Notices
-) -> Callable[[list[Consumed]], list[Consumed]]:
-    def choose_all(records: list[Consumed]) -> list[Consumed]:
-        notices.on_poll(records, records)
-        return records
+class _Choice:
+    """Chooses the records to print, with or without a filter, and keeps `notices` informed."""
 
-    if not args.filter:
-        return choose_all
-    from klamm.runtime.steps import run_to_completion  # imports asyncio, which a plain `consume` does not need
+    def __init__(self, args: argparse.Namespace, registry: RegistryClient | None, notices: Notices) -> None:
+        self._has_group = bool(args.group)
+        self._next_review_s = math.inf if args.exit else time.monotonic() + _REVIEW_S
+        self._registry, self._notices = registry, notices
+        self._selection = selection_of(args.filter, registry) if args.filter else None
 
-    selection = selection_of(args.filter, registry)
+    def choose(self, records: list[Consumed], limit: int | None) -> list[Consumed]:
+        chosen = records[:limit] if self._selection is None else self._matching(self._selection, records, limit)
+        if len(chosen) == limit:
+            records = records[: records.index(chosen[-1]) + 1]
+        self._notices.on_poll(records, chosen)
+        if time.monotonic() >= self._next_review_s:
+            self._next_review_s = time.monotonic() + _REVIEW_S
+            self.review(is_done=False)
+        return chosen
 
-    def choose(records: list[Consumed]) -> list[Consumed]:
-        if registry is not None:  # its cache expires
-            selection.decoders = selection.decoders._replace(schemas=registry.schemas)
-        printed_count = len(selection.warnings)
-        chosen = run_to_completion(selection.matching(records))
-        for warning in selection.warnings[printed_count:]:
-            report(warning)
-        if selection.warnings and args.group:
+    def review(self, *, is_done: bool) -> None:
+        """Let the filter say what it could not compare."""
+        if self._selection is not None:
+            self._selection.review(is_done=is_done)
+
+    def _matching(self, selection: Selection, records: list[Consumed], limit: int | None) -> list[Consumed]:
+        from klamm.runtime.steps import run_to_completion  # imports asyncio, which a plain `consume` does not need
+
+        if self._registry is not None:  # its cache expires
+            selection.decoders = selection.decoders._replace(schemas=self._registry.schemas)
+        chosen = run_to_completion(selection.matching(records, limit))
+        if selection.has_undecoded and self._has_group:
             raise ValueError(
                 "that record may match, so the group has committed neither it nor the others of the same read. "
                 "To skip offset N of partition P, use the filter 'offset!=N TERMS or partition!=P TERMS'"
             )
-        notices.on_poll(records, chosen)
         return chosen
-
-    return choose
 
 
 def _text(args: argparse.Namespace, registry: RegistryClient | None) -> Callable[[Consumed], bytes]:

@@ -16,10 +16,12 @@ export function NowPage({ parameters }) {
   const [isPaused, setPaused] = useState(false);
   const [isReady, setReady] = useState(false);
   const [problem, setProblem] = useState("");
+  const [warnings, setWarnings] = useState([]);
   const path = api("activity", { filter, internal });
   const lost = useStream(isPaused ? null : path, (name, value) => {
-    if (name === "ready") (setReady(true), setProblem(""));
+    if (name === "ready") (setReady(true), setProblem(""), setWarnings([]));
     else if (name === "error") setProblem(value.error);
+    else if (name === "warnings") setWarnings((before) => [...before, ...value]);
     else if (name === "rows") setRows((before) => [...value.reverse(), ...before].slice(0, SHOWN_MAX));
   });
   const stateOf = useTransactions(rows);
@@ -37,7 +39,7 @@ export function NowPage({ parameters }) {
         onChange=${(text) => set({ filter: text })} />
       <${Check} value=${Boolean(internal)} onChange=${(on) => set({ internal: on ? 1 : null })}>internal topics<//>
     </div>
-    <${Problem} text=${problem || lost} />
+    <${Problem} text=${problem || lost || warnings.join(". ")} />
     ${rows.length
       ? html`<div class="scroll"><table class="now"><tbody>${rows.map((row) => html`<${Row} row=${row} state=${stateOf(row)} />`)}</tbody></table></div>`
       : !problem && !lost && html`<${Empty}>${isReady ? "Waiting for records, groups and topics …" : "Connecting …"}<//>`}`;

@@ -36,6 +36,7 @@ function useRecords(path, isFollowing) {
       progress: (value) => update(() => ({ progress: value })),
       rows: (rows) => update((before) => ({ rows: [...before.rows, ...rows] })),
       done: ({ complete, warnings }) => update(() => ({ isReading: false, isComplete: complete, warnings })),
+      warnings: (texts) => update((before) => ({ warnings: [...(before.warnings || []), ...texts] })),
       error: ({ error }) => ((isRefused = true), update(() => ({ problem: error }))),
       new: ({ rows, skipped }) =>
         update((before) => ({

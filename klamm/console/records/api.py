@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.key_placement import AUTO, PARTITIONERS
@@ -17,6 +18,7 @@ from klamm.console.records.record_scan import RecordScan, ScanQuery, read_record
 from klamm.console.records.tail import Tail
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
+from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.record_tools.copying import Copy, CopyPlan
 from klamm.record_tools.deserializers import Decoders, ShownRecord
 from klamm.record_tools.formats import DECODERS
@@ -37,6 +39,7 @@ Json = dict[str, Any]
 
 LIMIT_MAX: Final = 10_000
 _EXPORT_MAX: Final = 10_000_000
+_TRIAL_OFFSETS: Final = 1000
 _ROUND_MS: Final = 250.0
 _ROWS_PER_ROUND: Final = 200
 _PROGRESS_MS: Final = 100.0
@@ -121,10 +124,11 @@ def _end_offsets(given: object) -> dict[int, int] | None:
     return {each.number("a partition"): each.number("an end offset") for each in pairs}
 
 
-def _ending(scan: RecordScan, parameters: Parameters) -> Json:
+def _ending(scan: RecordScan) -> Json:
     """Return whether a scan has stopped at its limit, and the warnings about the result if there are any."""
     ending: Json = {"complete": scan.is_complete}
-    warnings = list(parameters.filter_warnings)
+    scan.selection.review(is_done=scan.is_complete)
+    warnings = list(scan.selection.warnings)
     if scan.leaderless:
         warnings.append(f"partitions that have no leader are left out: {', '.join(map(str, scan.leaderless))}")
     if warnings:
@@ -142,7 +146,7 @@ class Records:
         rows: list[Json] = []
         scan = RecordScan(self._cluster.for_user(parameters.request), self._decoders(parameters), query, rows.extend)
         yield from scan.run()
-        return {"records": rows, **_ending(scan, parameters)}
+        return {"records": rows, **_ending(scan)}
 
     def stream(self, stream: EventStream, parameters: Parameters) -> Work[None]:
         """Stream matching records and progress events. With `follow`, continue with records that are appended later."""
@@ -162,16 +166,17 @@ class Records:
         decoders = self._decoders(parameters)
         scan = RecordScan(cluster, decoders, query, lambda rows: stream.send("rows", rows), progress)
         yield from scan.run()
-        stream.send("done", _ending(scan, parameters))
+        stream.send("done", _ending(scan))
         if not parameters.flag("follow"):
             return
-        tail = Tail(cluster, self._schemas, topic=query.topic, test=query.test, decoders=decoders.names)
+        tail = Tail(cluster, scan.selection, topic=query.topic, partitions=query.partitions)
         yield from tail.begin({(query.topic, index): end for index, end in scan.ends.items()})
         while stream.is_open and query.topic in self._cluster.image.topics.by_name:
             news = yield from tail.news(_ROWS_PER_ROUND)
-            rows = [row for row in news.rows if query.partitions is None or row["partition"] in query.partitions]
-            if rows or news.skipped:
-                stream.send("new", {"rows": rows, "skipped": sum(news.skipped.values())})
+            if news.rows or news.skipped:
+                stream.send("new", {"rows": news.rows, "skipped": sum(news.skipped.values())})
+            if news.warnings:
+                stream.send("warnings", news.warnings)
             yield from stream.drained()
             yield self._cluster.delay(_ROUND_MS)
 
@@ -203,7 +208,8 @@ class Records:
         headers = [("Content-Disposition", f'attachment; filename="{query.topic}.{kind}"')]
         offline = sorted(index for index, registration in registrations.items() if registration.leader < 0)
         left_out = [str(index) for index in offline if query.partitions is None or index in query.partitions]
-        warnings = [*parameters.filter_warnings, *(f"the parameter {name} is ignored" for name in parameters.unused())]
+        warnings = yield from self._first_filter_warnings(parameters, query)
+        warnings += [f"the parameter {name} is ignored" for name in parameters.unused()]
         if left_out:
             warning = f"the export of {query.topic} leaves out partitions that have no leader: {', '.join(left_out)}"
             log.warning("%s", warning)
@@ -236,6 +242,19 @@ class Records:
 
         return Response(200, content_type=content_type, headers=headers, stream=begin)
 
+    def _first_filter_warnings(self, parameters: Parameters, query: ScanQuery) -> Work[list[str]]:
+        """Try an export's filter on the first records, because its warnings go into headers, which are sent first."""
+        if query.test is None:
+            return []
+        test = yield from parameters.filter(self._schemas)  # with facts of its own
+        trial = ScanQuery(query.topic, query.partitions, query.newest, query.offset, query.time_ms, test, query.limit)
+        cluster = self._cluster.for_user(parameters.request)
+        scan = RecordScan(cluster, self._decoders(parameters), trial, lambda rows: None)
+        with suppress(ConsoleError, KafkaError, ProtocolError):  # the export will meet this error too, and report it
+            yield from scan.run(_TRIAL_OFFSETS)
+            scan.selection.review(is_done=scan.has_read_all)
+        return scan.selection.warnings
+
     def copy(self, parameters: Parameters) -> Work[Json]:
         """Send the matching records to the topic `to`. After a failure midway, the result has an `error`."""
         cluster = self._cluster.for_user(parameters.request)
@@ -255,8 +274,7 @@ class Records:
         for each, target in copy.examples:
             row = yield from ShownRecord(*each.partition, each.record, decoders).row()
             examples.append(row | {"to_partition": target})
-        result = copy.result()
-        return {**result, "warnings": [*parameters.filter_warnings, *result["warnings"]], "examples": examples}
+        return {**copy.result(), "examples": examples}
 
     def _query(self, parameters: Parameters, limit: int) -> Work[ScanQuery]:
         query = query_from(parameters, limit)

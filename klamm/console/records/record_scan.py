@@ -103,7 +103,7 @@ class RecordScan:
     ) -> None:
         self._cluster, self._decoders, self._query = cluster, decoders, query
         self._found, self._progress = found, progress
-        self._selection = Selection(query.test, decoders)
+        self.selection = Selection(query.test, decoders)
         self._sign = -1 if query.newest else 1
         self._pending: list[_PendingRow] = []
         self._left = query.limit
@@ -118,13 +118,18 @@ class RecordScan:
         """Whether the scan found all matching records, instead of stopping at the limit."""
         return self._left > 0
 
-    def run(self) -> Work[None]:
+    @property
+    def has_read_all(self) -> bool:
+        return self.is_complete and self._done == self._total
+
+    def run(self, offsets_max: float = float("inf")) -> Work[None]:
+        """Scan up to the query's limit, or until about `offsets_max` offsets are read."""
         lanes = yield from self._lanes()
         self._total = sum(lane.high - lane.low for lane in lanes)
         self._progress(0, self._total)
         heap = [(lane.bound, lane.index, lane) for lane in lanes]
         heapq.heapify(heap)
-        while heap and self._left > 0:
+        while heap and self._left > 0 and self._done < offsets_max:
             _, _, lane = heapq.heappop(heap)
             yield from self._read(lane)
             if lane.low < lane.high:
@@ -218,7 +223,7 @@ class RecordScan:
         cursor = yield from self._cluster.run(open_cursor(batch))
         while decoded := cursor.take(SHORT_STEP.records, SHORT_STEP.size_bytes):
             unread = [record for record in decoded if lane.low <= record.offset < lane.high]
-            for index in (yield from self._selection.matching_indexes((query.topic, lane.index), unread)):
+            for index in (yield from self.selection.matching_indexes((query.topic, lane.index), unread)):
                 matches.append((unread[index], mark))
                 if not query.newest and len(matches) >= query.limit:
                     return unread[index].timestamp

@@ -9,17 +9,18 @@ from klamm.client.reading import RecordPace, fetch_marked, open_batch
 from klamm.console.topics import is_internal
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.record_tools.deserializers import Decoders, ShownRecord, marked
+from klamm.record_tools.deserializers import ShownRecord, marked
 from klamm.runtime.steps import in_parts
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from collections.abc import Collection
+
     from klamm.console.cluster import Cluster
     from klamm.console.request_observer import RequestObserver
     from klamm.kproto.request import TopicPartition
-    from klamm.record_tools.filter_compiler import RecordFilter
+    from klamm.record_tools.selection import Selection
     from klamm.runtime.steps import Work
-    from klamm.schemas.lookup import Schemas
 
 Json = dict[str, Any]
 
@@ -35,28 +36,29 @@ _FETCH_BYTES: Final = 512 * 1024
 class TailUpdate(NamedTuple):
     """The new records that one call of `Tail.news` found.
 
-    `skipped` counts, by topic, the new records that are not in `rows`.
+    `skipped` counts, by topic, the new records that are not in `rows`. `warnings` has the filter's new warnings.
     """
 
     rows: list[Json]
     skipped: dict[str, int]
+    warnings: list[str]
 
 
 class Tail:
     def __init__(
         self,
         cluster: Cluster,
-        schemas: Schemas,
+        selection: Selection,
         observer: RequestObserver | None = None,
         *,
         topic: str | None = None,
-        test: RecordFilter | None = None,
+        partitions: Collection[int] | None = None,
         internal: bool = False,
-        decoders: tuple[str, str] = ("auto", "auto"),
     ) -> None:
         """Follow `topic`, or all topics if it is None. With an `observer`, rows include the producer's client id."""
-        self._cluster, self._decoders, self._observer = cluster, Decoders(schemas, decoders), observer
-        self._topic, self._filter, self._internal = topic, test, internal
+        self._cluster, self._selection, self._observer = cluster, selection, observer
+        self._topic, self._partitions, self._internal = topic, partitions, internal
+        self._known_warnings = len(selection.warnings)
         self._ends: dict[TopicPartition, int] | None = None
 
     def begin(self, ends: dict[TopicPartition, int] | None = None) -> Work[None]:
@@ -66,14 +68,17 @@ class Tail:
     def news(self, limit: int) -> Work[TailUpdate]:
         """Return up to `limit` records that have arrived since the last call, oldest first."""
         assert self._ends is not None
-        before, self._decoders = self._ends, self._decoders._replace(schemas=self._decoders.schemas.fresh())
+        before, selection = self._ends, self._selection
+        selection.decoders = selection.decoders._replace(schemas=selection.decoders.schemas.fresh())
         present = yield from self._present_ends()
+        if self._partitions is not None:
+            present = {(name, index): end for (name, index), end in present.items() if index in self._partitions}
         grown = [(key, before.get(key, 0), end) for key, end in present.items() if end > before.get(key, 0)]
         self._ends = {**before, **present}
         total = sum(end - start for _, start, end in grown)
         rows: list[Json] = []
         skipped: dict[str, int] = {}
-        share = max(min(_OFFSETS_MAX, limit * 50 if self._filter is not None else limit) // max(len(grown), 1), 1)
+        share = max(min(_OFFSETS_MAX, limit * 50 if selection.has_filter else limit) // max(len(grown), 1), 1)
         for key, start, end in grown:
             first = max(start, end - share) if total > limit else start
             rows += yield from self._read(key, first, end)
@@ -83,7 +88,11 @@ class Tail:
         rows.sort(key=lambda row: (row["timestamp"], row["topic"], row["partition"], row["offset"]))
         for row in rows[:-limit]:
             skipped[row["topic"]] = skipped.get(row["topic"], 0) + 1
-        return TailUpdate(rows[-limit:], skipped)
+        if grown:
+            selection.review(is_done=False)
+        warnings = selection.warnings[self._known_warnings :]
+        self._known_warnings += len(warnings)
+        return TailUpdate(rows[-limit:], skipped, warnings)
 
     def _is_wanted(self, name: str) -> bool:
         return name == self._topic if self._topic is not None else self._internal or not is_internal(name)
@@ -139,7 +148,6 @@ class Tail:
         return rows
 
     def _row(self, key: TopicPartition, record: Any) -> Work[Json | None]:
-        shown = ShownRecord(*key, record, self._decoders)
-        if self._filter is not None and not (yield from shown.evaluate(self._filter.test)):
+        if not (yield from self._selection.matching_indexes(key, [record])):
             return None
-        return (yield from shown.row())
+        return (yield from ShownRecord(*key, record, self._selection.decoders).row())

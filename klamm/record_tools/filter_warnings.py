@@ -1,0 +1,203 @@
+"""Judges the facts of `term_facts.py`, and words what a filter could not compare. This module has no I/O or state."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator
+from enum import Enum, auto
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.record_tools.filter_syntax import ORDERS, has_value_form, is_number, quoted
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.record_tools.term_facts import FilterFacts, TermFacts
+
+_SHOWN_CHARACTERS: Final = 80
+_TYPO_LENGTH_MIN: Final = 4
+"""Shorter names often differ in one letter on purpose, as `id` and `uid`."""
+
+
+class Stage(Enum):
+    """How far the reading has come. A field that is missing so far may still appear, unless the reading is done."""
+
+    READING = auto()
+    PAUSED = auto()
+    """The reader has stopped at a limit, or waits for new records."""
+    DONE = auto()
+
+
+_SELECTED_MIN: Final = {Stage.READING: 1000, Stage.PAUSED: 100}
+"""How many records a missing field may select before that alone is a reason to warn.
+
+While reading, the warning must come before a copy sends much. At a pause, 100 is a page of the console.
+"""
+
+
+class Doubt(NamedTuple):
+    """A warning. Its `text` changes as the counts grow, but `subject` does not, so that it is shown only once."""
+
+    subject: str
+    text: str
+
+
+def judge(facts: FilterFacts, stage: Stage, warned: Container[str] = ()) -> list[Doubt]:
+    """Return the warnings that the facts justify at this stage: one for each subject that is not in `warned`."""
+    doubts = []
+    if facts.first_undecoded:
+        advice = "" if facts.has_registry else ". If it has a schema, pass --registry to klamm"
+        doubts.append(Doubt("undecoded", f"the filter could not decode {facts.first_undecoded}{advice}"))
+    for each in facts.terms:
+        subject = f"absent {each.term.field}"
+        if subject not in warned and (text := _about_absence(each, stage)):
+            doubts.append(Doubt(subject, text))
+        if stage is not Stage.READING:  # these can wait for complete counts
+            doubts += _about_contents(each, facts.records)
+    first_of_subject: dict[str, Doubt] = {}
+    for doubt in doubts:
+        first_of_subject.setdefault(doubt.subject, doubt)
+    return [doubt for subject, doubt in first_of_subject.items() if subject not in warned]
+
+
+def _about_absence(facts: TermFacts, stage: Stage) -> str:
+    term = facts.term
+    if not facts.absent:
+        return ""
+    if term.is_null_comparison:  # its author expects a missing field to count as null, as in SQL and jq
+        return _about_null(facts) if stage is not Stage.READING or facts.absent >= _SELECTED_MIN[stage] else ""
+    if facts.is_field_known:  # optional fields are normal, and a name that exists is no typo
+        return ""
+    is_due = stage is Stage.DONE or facts.selected >= _SELECTED_MIN[stage]
+    cause = _cause(facts) if is_due or stage is Stage.PAUSED else ""
+    if not is_due and not cause:
+        return ""
+    effect = f"it was {_truth(facts)} for {_records(facts.absent)}"
+    finding = f"{_source(facts)} never found {_short(term.field)}, so {effect}"
+    return f"{finding}. {cause}" if cause else finding
+
+
+def _about_null(facts: TermFacts) -> str:
+    field = _short(facts.term.field)
+    if facts.term.holds_if_missing:
+        advice = f"To require a value, write `{has_value_form(field)}`"
+    else:
+        advice = f"To match them too, write `{has_value_form(field, is_negated=True)}`"
+    cause = "" if facts.is_field_known else _cause(facts)
+    finding = f"{_source(facts)} was {_truth(facts)} where {field} is missing, in {_share(facts.absent, facts)}"
+    return f"{finding}. {cause or advice}"
+
+
+def _cause(facts: TermFacts) -> str:
+    """Return what the records have instead of a field that none of them has, or ""."""
+    if facts.list_depth is not None:
+        return _about_list(facts, facts.list_depth)
+    if facts.json_text_depth is not None:
+        path = _path(facts, facts.json_text_depth)
+        return f"{path} is a string with JSON in it, which a colon can search, as in {path}:TEXT"
+    wanted = facts.route[facts.depth]
+    if similar := next((name for name in facts.names if _is_similar(name, wanted)), ""):
+        return f"A record has the similar name {_short(similar)}"
+    if facts.unstructured + facts.unreadable == facts.absent:
+        return f"No {facts.part} was a JSON object"
+    return ""
+
+
+def _about_list(facts: TermFacts, depth: int) -> str:
+    path, rest = _path(facts, depth), _short(".".join(facts.route[depth:]))
+    return f"{path} is a list: name one item, as in {path}[0].{rest}, or search all of them with {path}:TEXT"
+
+
+def _about_contents(facts: TermFacts, record_count: int) -> Iterator[Doubt]:
+    term, source = facts.term, _source(facts)
+    if facts.is_field_known and facts.unreadable:
+        yield Doubt(
+            f"unreadable {facts.part}",
+            f"{source} was {_truth(facts)} for {_share(facts.unreadable, facts)} whose {facts.part} is not valid JSON, "
+            f"such as {facts.first_unreadable}",
+        )
+    if facts.is_field_known and facts.list_depth is not None:
+        yield Doubt(f"list {term.field}", f"in some records, {_about_list(facts, facts.list_depth)}")
+    # A field that is sometimes a list is simply unequal then. If it always is, the term can never be equal.
+    if facts.misfits and (term.op in ORDERS or facts.misfits == facts.present):
+        advice = "" if term.op in ORDERS else ". To search in it, use a colon"
+        yield Doubt(
+            f"misfit {term.field}",
+            f"{source} could not compare {_share(facts.misfits, facts)}, in which {_short(term.field)} is "
+            f"{_described(facts.first_misfit)}{advice}",
+        )
+    if whole_text := facts.whole_text or _unmet_text(facts, record_count):
+        comparison = f"{'-' if term.is_negated else ''}{_short(term.field)}{term.op}{quoted(_short(whole_text))}"
+        yield Doubt(
+            f"next words {term.source}",
+            f"the value of {source} ends at the space, so `{_short(term.next_words[0])}` is searched for anywhere. "
+            f"Write '{comparison}' with both kinds of quotes in a shell, or put `and` before a search",
+        )
+    for word in facts.or_words_elsewhere:
+        if word in facts.or_words_in_field or (is_number(word) and is_number(term.text)):
+            yield Doubt(
+                f"or {term.source}",
+                f"`or {_short(word)}` searches the whole record, and has matched one with another "
+                f"{_short(term.field)}. Write `or {_short(term.field)}={_short(word)}`, or quote it for a search",
+            )
+
+
+def _unmet_text(facts: TermFacts, record_count: int) -> str:
+    """Return `Zed Fox` for `name!=Zed Fox`, if no record has the name `Zed`, and so the term has excluded nothing.
+
+    That is only doubtful if the field has values with spaces, or if the search for `Fox` has left no result.
+    """
+    term = facts.term
+    has_seen_all = facts.present > 0 and facts.tested == record_count
+    if not (term.next_words and term.holds_if_missing and term.op in ("=", "!=") and has_seen_all):
+        return ""
+    if facts.has_met_text or is_number(term.text) or term.text in ("null", "true", "false"):
+        return ""
+    return " ".join([term.text, *term.next_words]) if facts.has_met_spaces or not facts.selected else ""
+
+
+def _is_similar(name: str, wanted: str) -> bool:
+    """Return whether two names differ only in their style, as `orderRef` and `order_ref`, or by one typing error."""
+    one, other = (each.replace("_", "").replace("-", "").lower() for each in (name, wanted))
+    if one == other:
+        return True
+    if min(len(one), len(other)) < _TYPO_LENGTH_MIN or abs(len(one) - len(other)) > 1:
+        return False
+    while one and one[0] == other[:1]:
+        one, other = one[1:], other[1:]
+    if one[:1].isdigit() or other[:1].isdigit():  # `line1` and `line2` are two fields
+        return False
+    is_swapped = one[:2] == other[:2][::-1] and one[2:] == other[2:]
+    return is_swapped or one[1:] == other[1:] or one[1:] == other or one == other[1:]
+
+
+def _described(value: Any) -> str:
+    if isinstance(value, list | dict):
+        return "a list" if isinstance(value, list) else "an object"
+    if isinstance(value, bool):
+        return "a boolean"
+    if isinstance(value, str):
+        return f"a text, such as {quoted(_short(value))}"
+    return f"a number, such as {_short(repr(value))}"
+
+
+def _path(facts: TermFacts, depth: int) -> str:
+    return _short(facts.part + "".join(f"[{step}]" if step.isdecimal() else f".{step}" for step in facts.route[:depth]))
+
+
+def _source(facts: TermFacts) -> str:
+    return f"`{_short(facts.term.source)}`"
+
+
+def _truth(facts: TermFacts) -> str:
+    return "true" if facts.term.holds_if_missing else "false"
+
+
+def _share(count: int, facts: TermFacts) -> str:
+    return f"{count:,} of {_records(facts.tested)}"
+
+
+def _records(count: int) -> str:
+    return "1 record" if count == 1 else f"{count:,} records"
+
+
+def _short(text: str) -> str:
+    return text[:_SHOWN_CHARACTERS]

@@ -1,0 +1,174 @@
+"""What a filter's terms have met in the records. `filter_warnings.py` judges these facts.
+
+A term only sees the records that reach it: in `key=a value.id=7`, the second term sees those with the key `a`.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.record_tools.field_paths import MISSING, dead_end
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from klamm.record_tools.deserializers import ShownRecord
+    from klamm.record_tools.filter_syntax import Term
+
+_STUDIED_RECORDS: Final = 100
+"""How many records without a term's field are searched for the cause."""
+_NAMES_MAX: Final = 200
+"""How many names are kept as candidates for a misspelt one. An object with more is a map."""
+_TEXT_MAX: Final = 200
+"""A longer text is not a name or a value that someone has typed."""
+
+
+class TermFacts:
+    """One comparison, and what the records have had in the place of its field.
+
+    `find` returns a record's field, or `MISSING`. For a field inside the key or value, `part` says which, and `route`
+    is the path. For a header, `part` is "", and `route` has only its name.
+    """
+
+    def __init__(self, term: Term, find: Callable[[ShownRecord], Any], part: str, route: list[str]) -> None:
+        self.term, self.find, self.part, self.route = term, find, part, route
+        self.present = 0
+        """The number of records that had the field, even if it was null."""
+        self.absent = 0
+        """The number of records that lacked it. Those whose schema was not available are not counted."""
+        self.exists_elsewhere = False
+        """Whether a record that did not reach the term has the field."""
+        self.selected = 0
+        """How many records the term's alternative has matched. Only counted if the judge needs it."""
+
+        self.unstructured = 0
+        """How many of the absent were plain text or a number, which have no fields."""
+        self.unreadable = 0
+        """How many of the absent were binary data or invalid JSON, which may well contain the field."""
+        self.first_unreadable = ""
+        self.depth = 0
+        """The most steps of the route that a record without the field had."""
+        self.names: dict[str, None] = {}
+        """The names that records had in place of the step at `depth`."""
+        self.list_depth: int | None = None
+        """After how many steps a record had a list, although the next step is a name."""
+        self.json_text_depth: int | None = None
+        """After how many steps a record had a string with JSON in it."""
+
+        self.misfits = 0
+        """The number of records whose field had a type that the term cannot compare, such as "n/a" for `>100`."""
+        self.first_misfit: Any = None
+
+        self.whole_text = ""
+        """The term's text with the words after it, such as `Ann Lee` for `name=Ann Lee`, if a record had that."""
+        self.has_met_text = False
+        """Whether a record had exactly the term's text. This and the next are only kept if words follow the term."""
+        self.has_met_spaces = False
+        self.or_words_in_field: dict[str, None] = {}
+        """The words after `or`, such as 8 in `id=7 or 8`, that a record had as the field's value."""
+        self.or_words_elsewhere: dict[str, None] = {}
+        """The words after `or` that have selected a record whose field had another value."""
+
+        self._record: ShownRecord | None = None
+        """The last record. A test that had to wait for a schema is repeated, and must not count twice."""
+        self._value: Any = MISSING
+        self._misfit_record: ShownRecord | None = None
+
+    @property
+    def tested(self) -> int:
+        return self.present + self.absent
+
+    @property
+    def is_field_known(self) -> bool:
+        return self.present > 0 or self.exists_elsewhere
+
+    def observe(self, record: ShownRecord) -> Any:
+        """Return the record's field like `find`, and count the record."""
+        value = self.find(record)
+        if record is not self._record:
+            if value is MISSING:
+                self._note_absence(record)
+            else:
+                self.present += 1
+                if self.term.next_words and isinstance(value, str):
+                    self._note_text(value[:_TEXT_MAX])
+            self._record = record
+            self._value = value
+        return value
+
+    def note_misfit(self, value: Any) -> None:
+        """Count the last observed record as one whose field cannot be compared."""
+        if self._misfit_record is not self._record:
+            self._misfit_record = self._record
+            self.misfits += 1
+            if self.misfits == 1:
+                self.first_misfit = value
+
+    def note_or_word(self, record: ShownRecord, word: str) -> None:
+        """Note that a bare word after this term and `or` has selected the record."""
+        if record is self._record:
+            is_in_field = isinstance(self._value, str | int | float) and str(self._value) == word
+            (self.or_words_in_field if is_in_field else self.or_words_elsewhere)[word] = None
+
+    def _note_absence(self, record: ShownRecord) -> None:
+        if not self.part:
+            self.absent += 1
+            if self.absent <= _STUDIED_RECORDS:
+                self._note_names(0, (name for name, _ in record.record.headers))
+            return
+        if record.undecoded and any(each.part == self.part for each in record.undecoded):
+            return
+        tree = record.tree(self.part)
+        if isinstance(tree, dict | list):
+            if self.absent - self.unstructured - self.unreadable < _STUDIED_RECORDS:
+                self._study(tree)
+        elif isinstance(tree, str) and (self._is_broken_object(record, tree) or record.is_opaque(self.part)):
+            self.unreadable += 1
+            self.first_unreadable = self.first_unreadable or record.place
+        elif tree is not None:
+            self.unstructured += 1
+        self.absent += 1
+
+    def _is_broken_object(self, record: ShownRecord, tree: str) -> bool:
+        """Return whether the data begins like an object. A bracket does not count, because log lines begin with it."""
+        return tree.startswith("{") and not (record.data(self.part) or b"").startswith(b'"')
+
+    def _study(self, tree: Any) -> None:
+        depth, content = dead_end(tree, self.route)
+        if isinstance(content, dict):
+            self._note_names(depth, content)
+        elif isinstance(content, list) and content and not self.route[depth].isdecimal():
+            self.list_depth = depth
+        elif isinstance(content, str) and content.startswith('{"'):
+            self.json_text_depth = depth
+
+    def _note_names(self, depth: int, names: Iterable[str]) -> None:
+        if depth > self.depth:
+            self.depth, self.names = depth, {}
+        if depth == self.depth and len(self.names) < _NAMES_MAX:
+            self.names.update(dict.fromkeys(name for name in islice(names, _NAMES_MAX) if len(name) <= _TEXT_MAX))
+
+    def _note_text(self, text: str) -> None:
+        term = self.term
+        self.has_met_text = self.has_met_text or text == term.text
+        self.has_met_spaces = self.has_met_spaces or " " in text
+        if self.whole_text or " " not in text:
+            return
+        joined = term.text
+        for word in term.next_words:
+            joined = f"{joined} {word}"
+            if joined.casefold() in text.casefold() if term.op == ":" else joined == text:
+                self.whole_text = joined
+
+
+class FilterFacts:
+    """The facts of one filter. `terms` has its first comparisons; a generated filter may have many more."""
+
+    def __init__(self) -> None:
+        self.terms: list[TermFacts] = []
+        self.records = 0
+        """The number of records that the filter was applied to."""
+        self.first_undecoded = ""
+        """The place of the first record that the filter needed, but whose schema it could not apply."""
+        self.has_registry = False

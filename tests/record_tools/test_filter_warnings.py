@@ -1,0 +1,214 @@
+"""A filter says what it could not compare, and is silent about what is normal."""
+
+import itertools
+import json
+import sqlite3
+from datetime import UTC, datetime
+
+import pytest
+
+from klamm.client.reading import Consumed
+from klamm.http.message import Response
+from klamm.kproto.records import Record
+from klamm.record_tools.deserializers import Decoders
+from klamm.record_tools.filter_compiler import parse_filter
+from klamm.record_tools.selection import Selection
+from klamm.runtime.steps import run_to_completion
+from klamm.schemas.lookup import Schemas
+
+NAMES = ["Ann Lee", "Ben Ode", "Cy Roe"]
+ORDERS = [
+    {
+        "id": number,
+        "name": NAMES[number % 3],
+        "status": "done" if number % 6 else "failed",
+        "items": [{"sku": f"A-{number % 3}"}],
+        "payload": '{"inner": 1}',
+        "total": "n/a" if number == 5 else number,
+        "customer": {"order_ref": number, "line1": "x"},
+    }
+    | ({} if number % 20 else {"error": "timeout"})
+    for number in range(60)
+]
+LONG = (20_000_000).to_bytes(8)
+
+
+def records_of(values, key=None, headers=()):
+    encoded = [json.dumps(value).encode() if isinstance(value, dict) else value for value in values]
+    return [Consumed(("t", 0), Record(offset, 0, key, data, headers), False) for offset, data in enumerate(encoded)]
+
+
+def registry(status=200):
+    """Return a registry in which every id is an Avro record with one string."""
+    schema = json.dumps({"type": "record", "name": "User", "fields": [{"name": "name", "type": "string"}]})
+
+    def respond(request):
+        content = ["."] if request.path == "/contexts" else {"schema": schema}
+        return Response(status, json.dumps(content).encode())
+
+    return respond
+
+
+def search(text, records, *, is_done=True, registry=None):
+    """Return the selected offsets and the selection. It reads in steps, as the commands do."""
+    selection = Selection(parse_filter(text), Decoders(Schemas(registry)))
+    offsets = []
+    for start in range(0, len(records), 50):
+        offsets += [each.record.offset for each in run_to_completion(selection.matching(records[start : start + 50]))]
+    if is_done is not None:
+        selection.review(is_done=is_done)
+    return offsets, selection
+
+
+def warnings_of(text, records, **options):
+    return search(text, records, **options)[1].warnings
+
+
+@pytest.mark.parametrize(
+    ("text", "said"),
+    [
+        ("value.stauts!=done", "it was true for 60 records. A record has the similar name status"),
+        ("value.customer.orderRef=1", "false for 60 records. A record has the similar name order_ref"),
+        ("value.nope=1 or value.nope=2", "never found value.nope"),
+        ("value.eror is null", "similar name error"),
+        ("-headers.trace_id:x", "true for 60 records. A record has the similar name trace-id"),
+        ("key.id=7", "No key was a JSON object"),
+        ("value.items.sku=A-1", "value.items[0].sku"),
+        ("value.payload.inner=1", "value.payload is a string with JSON"),
+        ("value.error!=null", "true where value.error is missing, in 57 of 60 records"),
+        ("value.error!=null", "`value.error is not null`"),
+        ("value.error=null", "in 57 of 60 records. To match them too, write `value.error is null`"),
+        ("value.total>10", 'could not compare 1 of 60 records, in which value.total is a text, such as "n/a"'),
+        ("value.id<2020-01-01", "could not compare 60 of 60 records, in which value.id is a number"),
+        ("value.items=A-1", "value.items is a list"),
+        ("key>5", "key is a text"),
+        ("value.name=Ann Lee", 'value.name="Ann Lee"'),
+        ("value.name!=Ann Lee", 'value.name!="Ann Lee"'),
+        ("-value.name:ann lee", '-value.name:"ann lee"'),
+        ("value.name!=Zed Fox", 'value.name!="Zed Fox"'),
+        ("value.status!=not sent", 'value.status!="not sent"'),
+        ("key=a b", 'key="a b"'),
+        ("headers.trace-id=c d", 'headers.trace-id="c d"'),
+        ("value.id=7 or 8", "`or value.id=8`"),
+        ("offset=7 or 700 or 9", "`or offset=9`"),
+        ("timestamp>20261224", "2026-12-24"),
+        ("value.@id is not null", 'value.@id:"" value.@id!=null'),
+    ],
+)  # fmt: skip
+def test_a_doubtful_term_gets_one_warning_with_its_facts(text, said):
+    warnings = warnings_of(text, records_of(ORDERS, b"a b", (("trace-id", b"c d"),)))
+    assert sum(said in warning for warning in warnings) == 1
+    assert len(warnings) == 1 or "@" in text
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "value.error=timeout", "value.error!=timeout", "value.error is not null", "value.error is null",
+        "value.id=7 value.error=timeout", "ben value.id=1 value.error:x", "value.id!=null", "value=null",
+        "value.items!=null", "value.items:A-1", "value.items[0].sku=A-1", 'value.name!="Ann Lee"', "value.name:Ann Lee",
+        "value.status!=done timeout", "value.status=failed ann", "value.id!=700 ann", "value.name!=Zed and Fox",
+        'value.id=7 or "8"', "value.status=failed or timeout", "value.status=done or failed",
+    ],
+)  # fmt: skip
+def test_an_ordinary_filter_gets_no_warning(text):
+    without_fields = [] if "!=null" in text else [None, b"[INFO] started"]
+    assert warnings_of(text, records_of([*ORDERS, *without_fields])) == []
+
+
+def test_an_empty_topic_gets_no_warning():
+    assert warnings_of("value.nope!=null headers.nope=1", []) == []
+
+
+def test_a_numbered_name_is_no_typo():
+    (warning,) = warnings_of("value.customer.line2=x", records_of(ORDERS))
+    assert "similar" not in warning
+
+
+def test_records_that_are_not_valid_json_are_counted():
+    (warning,) = warnings_of("value.id=7", records_of([*ORDERS, b"{'id': 7}", b"\x08\x07\x12\x01x"]))
+    assert "false for 2 of 62 records whose value is not valid JSON, such as t-0, offset 60" in warning
+
+
+def test_a_record_counts_once_although_its_test_waits_for_a_schema():
+    records = records_of([{"a": 1}, {}], key=b"\0\0\0\0\1\x06Ann")
+    (warning,) = warnings_of("value.a!=null key.name=Ann", records, registry=registry())
+    assert "in 1 of 2 records" in warning
+
+
+@pytest.mark.parametrize(
+    ("text", "count", "is_done", "warns"),
+    [
+        ("value.nope!=1", 999, None, False),
+        ("value.nope!=1", 1000, None, True),
+        ("value.nope!=1 value.status=failed", 1000, None, False),
+        ("value.nope=1", 1000, None, False),
+        ("value.nope!=null", 1000, None, True),
+        ("value.nope!=1", 99, False, False),
+        ("value.nope!=1", 100, False, True),
+        ("value.nope=1", 100, False, False),
+        ("value.stauts=done", 1, False, True),
+        ("value.nope=1", 1, True, True),
+    ],
+)
+def test_before_the_end_a_missing_field_needs_more_evidence(text, count, is_done, warns):
+    records = records_of(itertools.islice(itertools.cycle(ORDERS), count))
+    assert len(warnings_of(text, records, is_done=is_done)) == warns
+
+
+def test_is_null_selects_what_sqlite_selects():
+    values = [{"e": None}, {}, {"e": 0}, {"e": ""}, {"e": "null"}, {"e": False}, {"e": {"f": None}}, {"e": {"f": []}}]
+    database = sqlite3.connect(":memory:")
+    for path, test, negation in itertools.product(["e", "e.f"], ["is null", "IS  NOT NULL"], ["", "not "]):
+        query = f"select {negation} json_extract(?, '$.{path}') {test}"
+        meant = [n for n, value in enumerate(values) if database.execute(query, [json.dumps(value)]).fetchone()[0]]
+        assert search(f"{negation}value.{path} {test}", records_of(values))[0] == meant
+    database.close()
+
+
+def test_is_null_remains_a_search_where_it_was_one():
+    records = records_of([b"the key is null", b"value.@id is null", b"other"])
+    assert search("key is null", records)[0] == [0]
+    assert search("value.@id is null", records)[0] == [1]
+
+
+def test_a_timestamp_is_compared_with_a_time():
+    midnight = int(datetime(2026, 12, 24, tzinfo=UTC).timestamp() * 1000)
+    records = [Consumed(("t", 0), Record(n, midnight + n - 1, None, None), False) for n in range(3)]
+    assert search("timestamp>2026-12-24", records)[0] == [2]
+    assert search("timestamp<2026-12-24T01:00+01:00", records)[0] == [0]
+    assert search('timestamp="2026-12-24 00:00"', records)[0] == [1]
+
+
+@pytest.mark.parametrize("extra", ["", ', "n": NaN', ', "del": "\x7f"'])
+@pytest.mark.parametrize("start", ["", "\ufeff", " "])
+@pytest.mark.parametrize("is_escaped", [False, True])
+def test_a_word_finds_what_a_field_finds(extra, start, is_escaped):
+    name = json.dumps("Müllerstraße", ensure_ascii=is_escaped)
+    records = records_of([f'{start}{{"name": {name}{extra}}}'.encode()])
+    for word in "müller", "STRASSE":
+        if search(f"value.name:{word}", records)[0]:
+            assert search(word, records)[0] == search(f"value:{word}", records)[0] == [0]
+        else:
+            assert start and "del" in extra  # shown as hex
+
+
+@pytest.mark.parametrize(
+    ("text", "key", "value", "status", "is_undecoded"),
+    [
+        ("timeout", LONG, b"x", None, False),
+        ("timeout", LONG, b"x", 200, False),
+        ("key=20000000", LONG, b"x", None, False),
+        ("value>=20000000", None, LONG, None, False),
+        ("value>5", None, LONG, 200, False),
+        ("timeout", LONG, b"x", 500, True),
+        ("key.id=7", LONG, b"x", 200, True),
+        ("key!=20000", LONG, b"x", None, True),  # Avro's long 20,000 has 8 bytes with its schema id
+        ("timeout", None, LONG, None, True),
+        ("timeout", LONG + b"x", b"x", None, True),
+    ],
+)
+def test_a_long_is_not_taken_for_a_schema_id(text, key, value, status, is_undecoded):
+    _, selection = search(text, records_of([value], key), registry=status and registry(status))
+    assert selection.has_undecoded == is_undecoded
+    assert len(selection.warnings) == is_undecoded
