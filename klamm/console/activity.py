@@ -7,6 +7,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.console.records.tail import Tail
+from klamm.record_tools.deserializers import Decoders
+from klamm.record_tools.selection import Selection
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
@@ -52,13 +54,9 @@ class Activity:
 
     def stream(self, stream: EventStream, parameters: Parameters, test: RecordFilter | None) -> Work[None]:
         """Send activity rows until the client disconnects."""
-        tail = Tail(
-            self._cluster.for_user(parameters.request),
-            self._schemas,
-            self._observer,
-            test=test,
-            internal=parameters.flag("internal"),
-        )
+        selection = Selection(test, Decoders(self._schemas))
+        cluster = self._cluster.for_user(parameters.request)
+        tail = Tail(cluster, selection, self._observer, internal=parameters.flag("internal"))
         changes: deque[Json] = deque(maxlen=_CHANGES_MAX)
         watcher = changes.append
         self._watchers.add(watcher)
@@ -66,6 +64,8 @@ class Activity:
         try:
             yield from tail.begin()
             stream.send("ready", {})
+            if selection.warnings:
+                stream.send("warnings", selection.warnings)
             yield from self._rounds(stream, tail, changes)
         finally:
             self._observer.end()
@@ -93,6 +93,8 @@ class Activity:
                 rows += yield from self._of_peers(seen)
             if rows:
                 stream.send("rows", rows)
+            if news.warnings:
+                stream.send("warnings", news.warnings)
             yield from stream.drained()
 
     def _of_peers(self, seen: dict[int, int]) -> Work[list[Json]]:

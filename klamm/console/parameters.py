@@ -30,7 +30,6 @@ class Parameters:
     def __init__(self, values: Mapping[str, Any], request: Request | None = None) -> None:
         self._values, self._request = values, request
         self._used: set[str] = set()
-        self.filter_warnings: list[str] = []
 
     @property
     def request(self) -> Request:
@@ -69,9 +68,9 @@ class Parameters:
         return value
 
     def filter(self, schemas: Schemas) -> Work[RecordFilter | None]:
-        """Return the compiled parameter `filter`, or None if it is empty. Its doubts go to `filter_warnings`."""
+        """Return the compiled parameter `filter`, or None if it is empty."""
         text = self.text("filter", "")
-        parse = partial(parse_filter, text, self.filter_warnings.append)
+        parse = partial(parse_filter, text)
         try:
             if len(text) <= _SHORT_FILTER_CHARACTERS:
                 return parse()

@@ -207,7 +207,7 @@ class Copy:
         """Read and send the next records. A failure in the cluster sets `error`."""
         try:
             chosen = yield from self._read()
-            if self._selection.warnings:
+            if self._selection.has_undecoded:
                 self.error = "the filter cannot judge a record that it could not decode"
                 return
             yield from self._check_keys(chosen)
@@ -222,19 +222,19 @@ class Copy:
         self.on_warning(text)
 
     def _read(self) -> Work[list[Consumed]]:
-        room = _CHUNK_RECORDS
-        if self._plan.limit is not None:
-            room = min(room, self._plan.limit - self._sent.total())
+        left = None if self._plan.limit is None else self._plan.limit - self._sent.total()
         chosen: list[Consumed] = []
         read_count = 0
         size = 0
-        while not self._reader.is_done and len(chosen) < room and read_count < _CHUNK_RECORDS and size < _CHUNK_BYTES:
-            records = yield from self._run(self._reader.read(_WAIT_MS, room - len(chosen)))
+        while not self._reader.is_done and len(chosen) != left and read_count < _CHUNK_RECORDS and size < _CHUNK_BYTES:
+            records = read = yield from self._run(self._reader.read(_WAIT_MS, _CHUNK_RECORDS - len(chosen)))
             read_count += len(records)
             if (offsets := self._plan.source_offsets) is not None:
                 records = [each for each in records if each.record.offset in offsets[each.partition_index]]
-            matching = yield from self._selection.matching(records)
+            matching = yield from self._selection.matching(records, None if left is None else left - len(chosen))
             chosen += matching
+            if len(chosen) == left:
+                self._reader.put_back(read[read.index(chosen[-1]) + 1 :])
             size += sum([record_size(each.record) for each in matching])
             yield
         return chosen
@@ -302,6 +302,7 @@ class Copy:
         return unread.without(self._sent_later[index])
 
     def result(self) -> CopyResult:
+        self._selection.review(is_done=self._reader.is_done)
         unconfirmed = defaultdict(list)
         for each in self._unconfirmed:
             unconfirmed[each.partition_index].append(each.record.offset)

@@ -112,8 +112,6 @@ def _copy(client: Client, args: argparse.Namespace) -> int:
     run_to_completion(copy.begin(now_ms()))
     status = _run_steps(copy)
     result = copy.result()
-    for warning in selection.warnings:
-        report(warning)
     if args.json:
         print(json.dumps(result))
     else:
