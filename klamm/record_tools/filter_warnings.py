@@ -51,7 +51,7 @@ def judge(facts: FilterFacts, stage: Stage, warned: Container[str] = ()) -> list
         if subject not in warned and (text := _about_absence(each, stage)):
             doubts.append(Doubt(subject, text))
         if stage is not Stage.READING:  # these can wait for complete counts
-            doubts += _about_contents(each, facts.records)
+            doubts += _about_contents(each, facts.records, stage)
     first_of_subject: dict[str, Doubt] = {}
     for doubt in doubts:
         first_of_subject.setdefault(doubt.subject, doubt)
@@ -106,7 +106,7 @@ def _about_list(facts: TermFacts, depth: int) -> str:
     return f"{path} is a list: name one item, as in {path}[0].{rest}, or search all of them with {path}:TEXT"
 
 
-def _about_contents(facts: TermFacts, record_count: int) -> Iterator[Doubt]:
+def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterator[Doubt]:
     term, source = facts.term, _source(facts)
     if facts.is_field_known and facts.unreadable:
         yield Doubt(
@@ -124,7 +124,7 @@ def _about_contents(facts: TermFacts, record_count: int) -> Iterator[Doubt]:
             f"{source} could not compare {_share(facts.misfits, facts)}, in which {_short(term.field)} is "
             f"{_described(facts.first_misfit)}{advice}",
         )
-    if whole_text := facts.whole_text or _unmet_text(facts, record_count):
+    if whole_text := facts.whole_text or (_unmet_text(facts, record_count) if stage is Stage.DONE else ""):
         comparison = f"{'-' if term.is_negated else ''}{_short(term.field)}{term.op}{quoted(_short(whole_text))}"
         yield Doubt(
             f"next words {term.source}",

@@ -149,6 +149,7 @@ def test_a_record_counts_once_although_its_test_waits_for_a_schema():
         ("value.nope=1", 100, False, False),
         ("value.stauts=done", 1, False, True),
         ("value.nope=1", 1, True, True),
+        ("value.status!=done refused", 1, False, False),
     ],
 )
 def test_before_the_end_a_missing_field_needs_more_evidence(text, count, is_done, warns):
