@@ -78,7 +78,10 @@ class LineProducer:
         producer: Producer,
         parse: Callable[[bytes, int], NewRecord | None],
         wanted: NumberSet = EVERY_NUMBER,
+        noun: str = "line",
     ) -> None:
+        self.noun = noun
+        """What messages call a line."""
         self._client, self._producer, self._parse, self._wanted = client, producer, parse, wanted
         self.count = 0
         self.offsets: dict[int, range] = {}
@@ -144,7 +147,7 @@ class LineProducer:
         if failed:
             error = failed[self._next_line]
             message = error.named_message if isinstance(error, Denied) else error.message
-            raise KafkaError(error.code, f"line {self._next_line}: {message}")
+            raise KafkaError(error.code, f"{self.noun} {self._next_line}: {message}")
 
 
 class StopSignals:

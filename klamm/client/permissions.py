@@ -9,6 +9,7 @@ from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 
 MAY_READ: Final = 1 << 3
 MAY_WRITE: Final = 1 << 4
+MAY_DESCRIBE_CONFIGS: Final = 1 << 10
 
 
 def with_permissions(topic: str) -> Operation[MetadataResponse.MetadataResponseTopic]:

@@ -158,6 +158,7 @@ class Schemas:
         """
         self._responses: dict[tuple[str, bytes], tuple[int, Any]] = {}
         self._found: dict[tuple[int, str], Schema] = {}
+        self._fingerprints: dict[tuple[int, str], str] = {}
         self._step_items = 0
 
     @property
@@ -243,6 +244,17 @@ class Schemas:
         if isinstance(codecs, str):
             raise ValueError(f"the schema cannot be used: {codecs}")
         return codecs
+
+    def fingerprint(self, schema_id: int, context: str, content: dict[str, Any] | None = None) -> Work[str]:
+        """Return a schema's fingerprint, and fetch its `content` unless that is given. Raises ValueError."""
+        if (schema_id, context) not in self._fingerprints:
+            from klamm.schemas.fingerprints import fingerprint_of
+
+            content = content or (yield from self.ask(f"/schemas/ids/{schema_id}{_in_context(context, '?')}"))
+            texts = [content["schema"], *(yield from self._referenced(content, context)).values()]
+            work = partial(fingerprint_of, _kind(content), texts)
+            self._fingerprints[schema_id, context] = yield from self.aside(work, sum(map(len, texts)))
+        return self._fingerprints[schema_id, context]
 
     def ask(self, path: str, body: dict[str, Any] | None = None, method: str = "") -> Work[Any]:
         """Send the registry a request, by default a GET or with `body` a POST, and return the response's JSON.
