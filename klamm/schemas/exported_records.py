@@ -1,4 +1,4 @@
-"""Converts a line of the console's export, or of REST's binary format, to the record format of `record_json.py`.
+"""Converts a line of the console's export, of REST's binary format or of `kcat -J` to the format of `record_json.py`.
 
 An export shows keys, values and headers decoded. Wherever that may not give the bytes back, the field `raw` has them in
 base64. They are used unless the decoded form has been edited. For example, a binary value is exported as
@@ -6,21 +6,26 @@ base64. They are used unless the decoded form has been edited. For example, a bi
     {"value": "ff 00", "value_kind": "bytes", "raw": {"value": {"base64": "/wA=", "shown_crc32": ...}}}
 
 Here `shown_crc32` is the checksum of the decoded form, which reveals an edit. The entries of `raw` are named `key`,
-`value`, `header 0`, `header 1` and so on.
+`value`, `header 0`, `header 1` and so on. The entry of a key or value with a schema also has that schema's
+`fingerprint`, and for Protobuf the `message`.
 """
 
 from __future__ import annotations
 
+import re
 import zlib
 from collections.abc import Collection
+from contextlib import suppress
 from typing import Any, Final
 
 from klamm.schemas.exact_json import write_exact
-from klamm.schemas.record_json import PARTS, as_base64, from_base64, read_json_line
+from klamm.schemas.record_json import LENIENT, PARTS, as_base64, as_shown, from_base64, read_json_line
 
 SCHEMA_KINDS: Final = {"AVRO": "avro", "PROTOBUF": "protobuf", "JSON": "json schema"}
 CSV_HEADER: Final = "partition,offset,timestamp,key,value,headers"
 """The start of an export in CSV, which cannot be read back."""
+KCAT_START: Final = re.compile(rb'\{"topic": ?"[^"]+", ?"partition": ?\d+, ?"offset": ?\d+, ?"(tstype|ts|broker)"')
+_KCAT_FIELDS: Final = ("tstype", "ts", "broker", "payload")
 _LITERAL_KINDS: Final = ("text", "null")
 _BINARY_KINDS: Final = ("bytes", "base64", "internal")
 _WAY_OUT: Final = "edit the output of `klamm consume --json` instead"
@@ -47,7 +52,46 @@ def from_export(row: Any, parts_to_encode: Collection[str] = ()) -> Any:
         return _from_rest_binary(row)
     if "value_kind" in row:
         return _from_console(row, parts_to_encode)
+    if "payload" in row and "offset" in row and "value" not in row:
+        return _from_kcat(row)
     return row
+
+
+def fingerprints_in(row: dict[str, Any], parts: Collection[str] = PARTS) -> dict[str, str]:
+    """Return the fingerprint, or "", of each part of a valid line, unless the line selects its schema by subject."""
+    fingerprints = {}
+    for part in parts:
+        choice = row.get(f"{part}_schema")
+        if choice is None or (isinstance(choice, dict) and "id" in choice):
+            entry = _optional_field(_optional_field(row, "raw", dict), part, dict) if part in row else {}
+            fingerprints[part] = str(row.get(f"{part}_fingerprint") or entry.get("fingerprint") or "")
+    return fingerprints
+
+
+def read_record_line(line: bytes, *, is_strict: bool) -> Any:
+    """Parse a record's line like `read_json_line`, but accept kcat's strings, which need not be UTF-8."""
+    try:
+        return read_json_line(line, is_strict=is_strict)
+    except ValueError:
+        if KCAT_START.match(line):
+            with suppress(ValueError, RecursionError):
+                return LENIENT.decode(line.decode(errors="surrogateescape"))
+        raise
+
+
+def _from_kcat(row: dict[str, Any]) -> dict[str, Any]:
+    """Convert a line of `kcat -J`. Its headers are one list, in which names and values alternate."""
+    converted = {name: value for name, value in row.items() if name not in _KCAT_FIELDS}
+    converted |= {"timestamp": row.get("ts"), "key": _kcat_data(row.get("key")), "value": _kcat_data(row["payload"])}
+    items = row.get("headers") or []
+    if not isinstance(items, list) or len(items) % 2:
+        raise ValueError('"headers" must be a list of alternating names and values in a dump of kcat')
+    pairs = zip(items[::2], items[1::2], strict=True)
+    return converted | {"headers": [{"name": name, "value": _kcat_data(value)} for name, value in pairs]}
+
+
+def _kcat_data(content: object) -> object:
+    return as_shown(content.encode(errors="surrogateescape")) if isinstance(content, str) else content
 
 
 def _from_console(row: dict[str, Any], parts_to_encode: Collection[str]) -> dict[str, Any]:
@@ -64,9 +108,11 @@ def _from_console(row: dict[str, Any], parts_to_encode: Collection[str]) -> dict
         will_be_encoded = part in parts_to_encode or selects_schema
         if not will_be_encoded:
             converted[part] = _restore(f"the {part}", row[part], kind, entry)
+            if "fingerprint" in entry:
+                converted[f"{part}_fingerprint"] = entry["fingerprint"]
         elif kind in SCHEMA_KINDS.values() and schema_field not in row:
             # As in the output of `consume`, the bytes are reused if neither the content nor the schema has changed.
-            converted[schema_field] = {"base64": entry["base64"]} if "base64" in entry else {}
+            converted[schema_field] = {name: entry[name] for name in ("base64", "message") if name in entry}
         elif kind in _BINARY_KINDS:
             raise ValueError(f"the {part} ({kind}) cannot be encoded with a schema: export it with a decoder that fits")
     converted["headers"] = _restore_headers(row, raw)

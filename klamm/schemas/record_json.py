@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 PARTS: Final = ("key", "value")
 SCHEMA_TYPES: Final = {".avsc": "AVRO", ".proto": "PROTOBUF", ".json": "JSON"}
 """Schema types by file extension."""
-_OF_SCHEMAS: Final = ("key_schema", "value_schema", "error")
+_OF_SCHEMAS: Final = ("key_schema", "value_schema", "key_fingerprint", "value_fingerprint", "error")
 _FIELDS: Final = ("topic", "partition", "offset", "timestamp", "key", "value", "headers")
 _BINARY_NUMBER_BYTES: Final = (2, 4, 8)
 _RECENT_SECONDS: Final = range(10**9, 4 * 10**9)
@@ -75,10 +75,11 @@ class DecodedRecord(NamedTuple):
     value_schema: dict[str, Any] | None
     error: str | None
 
-    def to_json(self, space: str = "") -> bytes:
+    def to_json(self, space: str = "", more: Mapping[str, Any] = {}) -> bytes:
         row = as_json(self.topic, self.partition, self.offset, self.timestamp, None, None, self.headers)
         for part, content, schema in (("key", self.key, self.key_schema), ("value", self.value, self.value_schema)):
             row |= {part: as_shown(content) if isinstance(content, bytes) else content, f"{part}_schema": schema}
+        row |= more
         return json_bytes(write_exact(row | {"error": self.error} if self.error else row, space))
 
 
@@ -230,8 +231,18 @@ def from_object(row: Any) -> NewRecord:
     if not isinstance(headers, list) or not all(_is_header(header) for header in headers):
         raise ValueError('"headers" must be a list of objects with "name" and "value"')
     pairs = tuple((header["name"].encode().decode(), as_bytes(header["value"])) for header in headers)
-    partition, timestamp = _number(row, "partition", 0, 1 << 31), _number(row, "timestamp", -1, 1 << 63)
+    partition, timestamp = _number(row, "partition", 0, 1 << 31), _timestamp(row)
     return NewRecord(partition, as_bytes(row.get("key")), as_bytes(row["value"]), pairs, timestamp)
+
+
+def _timestamp(row: dict[str, Any]) -> int | None:
+    text = row.get("timestamp")
+    if not isinstance(text, str):
+        return _number(row, "timestamp", -1, 1 << 63)
+    with suppress(ValueError):
+        if not text.isdigit() and (number := time_ms(text)) >= 0:  # Python reads some strings of digits as dates
+            return number
+    raise ValueError('"timestamp" must be a whole number of milliseconds, or a time such as "2026-12-24T18:00Z"')
 
 
 def _is_header(header: Any) -> bool:

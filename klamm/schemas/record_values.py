@@ -1,7 +1,8 @@
 """Converts between records and JSON lines whose keys and values have schemas, for the CLI and controls.
 
 A line's fields `key_schema` and `value_schema` select the schemas. If one of these fields is null, the corresponding
-key or value uses the plain format of `record_json.py`.
+key or value uses the plain format of `record_json.py`. An id only has a meaning in one registry, so a dump also has the
+fields `key_fingerprint` and `value_fingerprint`, with which another registry's id is found (`fingerprints.py`).
 """
 
 from __future__ import annotations
@@ -12,18 +13,20 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.schemas.exact_json import write_exact
 from klamm.schemas.lookup import Form, NoSchemaError, Schemas, naming_header
-from klamm.schemas.record_json import PARTS, DecodedRecord, as_base64, from_base64, from_object
+from klamm.schemas.record_json import PARTS, DecodedRecord, as_base64, as_bytes, from_base64, from_object
 from klamm.schemas.values import MismatchError
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
     from klamm.client.producing import NewRecord
     from klamm.kproto.records import Headers
     from klamm.runtime.steps import Work
+    from klamm.schemas.fingerprints import SchemaFinder
 
 _NOT_FOUND: Final = 404
+_ID_PREFIX_BYTES: Final = 5
 _CHOICE: Final = {"id": int, "context": str, "subject": str, "version": int, "message": str, "base64": str}
 """The fields that a `key_schema` or `value_schema` object may have, with their types."""
 
@@ -80,6 +83,64 @@ def decode(schemas: Schemas, topic: str, part: str, data: bytes | None, headers:
         if (yield from schemas.convert(lambda: form.write(content), len(data))) == data:
             return Decoded(content, schema)
     return Decoded(content, schema | {"base64": as_base64(data)})
+
+
+def dump_line(schemas: Schemas, record: DecodedRecord) -> Work[bytes]:
+    """Format a record as a line of a dump, with the fingerprints of its schemas. Raises ValueError."""
+    fingerprints = {}
+    for part, schema in ("key", record.key_schema), ("value", record.value_schema):
+        if schema is not None and "id" in schema:
+            context = f":{schema['context']}:" if "context" in schema else ""
+            fingerprints[f"{part}_fingerprint"] = yield from schemas.fingerprint(schema["id"], context)
+    return record.to_json(more=fingerprints)
+
+
+def with_local_ids(finder: SchemaFinder, row: dict[str, Any], parts: Iterable[str]) -> Work[dict[str, Any]]:
+    """Give `parts` of a dump's line the ids that their schemas have in the finder's registry. Raises ValueError.
+
+    A part stays as it is if it has no fingerprint, if the registry lacks its schema, or if it selects a subject.
+    """
+    for part in parts:
+        fingerprint, choice = row.get(f"{part}_fingerprint"), choice_in(row, part)
+        if not isinstance(fingerprint, str) or (choice is not None and "id" not in choice):
+            continue
+        if choice is None:
+            row = yield from _encoded_with_local_id(finder, row, part, fingerprint)
+        elif found := (yield from finder.find(fingerprint, part, choice["id"], choice.get("context", ""))):
+            choice |= {"id": found.id, "context": found.context.strip(":")}
+            if "base64" in choice and _naming_header_in(row, part) is None:
+                choice["base64"] = as_base64(_with_id(from_base64(choice["base64"]), found.id))
+            row = row | {f"{part}_schema": choice}
+    return row
+
+
+def _encoded_with_local_id(
+    finder: SchemaFinder, row: dict[str, Any], part: str, fingerprint: str
+) -> Work[dict[str, Any]]:
+    """Replace the id in the bytes of a key or value, or in its header. A GUID stays."""
+    header = _naming_header_in(row, part)
+    data = as_bytes(row.get(part) if header is None else header.get("value")) or b""
+    if len(data) < _ID_PREFIX_BYTES or data[0]:
+        return row
+    found = yield from finder.find(fingerprint, part, int.from_bytes(data[1:_ID_PREFIX_BYTES], "big"), "")
+    if found is None:
+        return row
+    shown = {"base64": as_base64(_with_id(data, found.id))}
+    if header is None:
+        return row | {part: shown}
+    return row | {"headers": [each | {"value": shown} if each is header else each for each in row["headers"]]}
+
+
+def _naming_header_in(row: Mapping[str, Any], part: str) -> dict[str, Any] | None:
+    headers = row.get("headers")
+    for header in reversed(headers) if isinstance(headers, list) else ():
+        if isinstance(header, dict) and header.get("name") == f"__{part}_schema_id":
+            return header
+    return None
+
+
+def _with_id(data: bytes, schema_id: int) -> bytes:
+    return b"\0" + schema_id.to_bytes(4, "big") + data[_ID_PREFIX_BYTES:]
 
 
 def parse_choice(text: str) -> dict[str, Any] | None:
