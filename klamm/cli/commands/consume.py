@@ -221,12 +221,13 @@ def _text(args: argparse.Namespace, registry: RegistryClient | None) -> Callable
             return json_line
         return value_line if parts == _VALUE_LINE and not is_terminal else formatted
     from klamm.runtime.steps import run_to_completion
-    from klamm.schemas.record_values import decode, decode_record
+    from klamm.schemas.record_values import decode, decode_record, dump_line
 
     def as_line(one: Consumed) -> bytes:
         (topic, partition), (offset, timestamp, key, value, headers, _), _ = one
-        decoding = decode_record(registry.schemas, topic, partition, offset, timestamp, key, value, headers)
-        return shown(run_to_completion(decoding).to_json()) + b"\n"
+        schemas = registry.schemas
+        decoded = run_to_completion(decode_record(schemas, topic, partition, offset, timestamp, key, value, headers))
+        return shown(run_to_completion(dump_line(schemas, decoded))) + b"\n"
 
     def as_text(one: Consumed) -> bytes:
         texts: dict[str, Any] = {}

@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.console.errors import ConsoleError
 from klamm.kproto.records import Record
@@ -14,6 +14,10 @@ from klamm.record_tools.formats import NUMBERS
 from klamm.schemas.exact_json import is_json
 from klamm.schemas.exported_records import SCHEMA_KINDS, raw_entry
 from klamm.schemas.record_json import PARTS
+
+if TYPE_CHECKING:
+    from klamm.runtime.steps import Work
+    from klamm.schemas.lookup import Schemas
 
 Json = dict[str, Any]
 
@@ -42,9 +46,15 @@ def writer(kind: str) -> tuple[str, str, Callable[[Iterable[Json]], str]]:
     raise ConsoleError(400, f"unknown format {kind!r}: use csv or jsonl")
 
 
-def raw_field(row: Json, record: Record) -> Json:
+def raw_field(row: Json, record: Record, schemas: Schemas) -> Work[Json]:
     """Return the field `raw` for a record's row, if it needs one."""
     entries = {part: raw_entry(row[part]["kind"], row[part]["text"], getattr(record, part)) for part in PARTS}
+    for part in PARTS:
+        shown, entry = row[part], entries[part]
+        if entry is not None and "schema" in shown:
+            entry["fingerprint"] = yield from schemas.fingerprint(shown["schema"], shown.get("subject", ""))
+            if "message" in shown:
+                entry["message"] = shown["message"]
     for index, kind in enumerate(row.get("header_kinds", ())):
         _, text = row["headers"][index]
         _, value = record.headers[index]

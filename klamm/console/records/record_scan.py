@@ -243,7 +243,7 @@ class RecordScan:
             shown = ShownRecord(self._query.topic, lane.index, record, self._decoders)
             row = yield from shown.row(is_whole=self._query.is_whole)
             if self._query.has_bytes:
-                row |= raw_field(row, record)
+                row |= yield from raw_field(row, record, self._decoders.schemas)
             lane.newest_ms = max(lane.newest_ms, record.timestamp)
             sort_key = lane.newest_ms if self._query.keeps_offset_order else self._sign * record.timestamp
             entry = _PendingRow(sort_key, self._sign * record.offset, lane.index, row | mark)
