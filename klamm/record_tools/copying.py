@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from itertools import groupby
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, TypedDict
 
-from klamm.client.configs import TOPIC, describe_configs
 from klamm.client.key_placement import AUTO, SAME, find_placement
 from klamm.client.offsets import Position, find_positions
 from klamm.client.open_transactions import hidden_records_warning
@@ -20,6 +21,9 @@ from klamm.client.routing import partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.record_tools.number_sets import EVERY_NUMBER, NumberSet, offsets_text
+from klamm.record_tools.write_check.check import WriteCheck
+from klamm.record_tools.write_check.facts import WritePlan
+from klamm.record_tools.write_check.verdicts import Doubt
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -34,7 +38,10 @@ _CHUNK_RECORDS: Final = 2000
 _CHUNK_BYTES: Final = 1024 * 1024
 _WAIT_MS: Final = 500
 _EXAMPLES: Final = 10
-_CHECKED_KEYS: Final = 1000
+_ADVICE: Final = {
+    Doubt.RETENTION: "Raise retention.ms, or do not keep the timestamps",
+    Doubt.MERGED_PARTITIONS: "Copy one partition at a time, beginning with the one that has the older records",
+}
 
 
 class CopyPlan(NamedTuple):
@@ -94,7 +101,6 @@ class Copy:
         self._sent_later: defaultdict[int, list[int]] = defaultdict(list)
         """The offsets of the stored records that follow a failed one, by source partition."""
         self._unconfirmed: list[Consumed] = []
-        self._key_warning = ""
         self.warnings: list[str] = []
         self.on_warning: Callable[[str], object] = lambda text: None
         self.examples: list[tuple[Consumed, int]] = []
@@ -112,18 +118,23 @@ class Copy:
                 f"{plan.source} is both the source and the target, so it gets these records twice, "
                 "and a deleted key may come back"
             )
-        self._placement = yield from self._run(find_placement(plan.target))
+        placement = yield from self._run(find_placement(plan.target))
         permitted = (yield from self._run(with_permissions(plan.target))).topic_authorized_operations
         if permitted > 0 and not permitted & MAY_WRITE:
             raise KafkaError(errors.TOPIC_AUTHORIZATION_FAILED, f"the user lacks WRITE on {plan.target}")
-        if plan.keeps_timestamps:
-            yield from self._warn_of_append_time()
         of_source = []
-        if plan.partitioner == AUTO and len(self._placement.fitting) != 1:
+        if plan.partitioner == AUTO and len(placement.fitting) != 1:
             of_source = (yield from self._run(find_placement(plan.source))).fitting
-        self._partitioner, self._key_warning = self._placement.choose(plan.partitioner, of_source)
+        is_auto = plan.partitioner == AUTO
+        self._partitioner = placement.best(of_source) if is_auto else plan.partitioner
+        write = WritePlan(
+            plan.target, placement.partition_count, self._partitioner, is_chosen=not is_auto, is_detected=is_auto
+        )
+        run = self._run  # the lambda must not hold `self`, which would be a reference cycle
+        self._check = WriteCheck(write, lambda operation: run(unobserved(operation)), _ADVICE)
+        self._check.target.placement = placement
         highest = max(index for _, index in partitions)
-        if self._partitioner == SAME and highest >= self._placement.partition_count:
+        if self._partitioner == SAME and highest >= placement.partition_count:
             raise ValueError(f"{plan.target} has no partition {highest}, so the records cannot keep their partitions")
         starts, ends = yield from self._find_ranges(partitions, now_ms)
         for name, index in partitions:
@@ -138,18 +149,6 @@ class Copy:
         )
         if not plan.is_dry_run:
             yield from self._run(self._producer.make_idempotent())
-
-    def _warn_of_append_time(self) -> Work[None]:
-        target = self._plan.target
-        try:
-            described = yield from self._run(unobserved(describe_configs(TOPIC, [target])))
-        except KafkaError as error:
-            if error.code != errors.TOPIC_AUTHORIZATION_FAILED:  # a copy does not need DESCRIBE_CONFIGS
-                raise
-            return
-        settings = {row.name: row.value for row in described.get(target, ())}
-        if settings.get("message.timestamp.type") == "LogAppendTime":
-            self._warn(f"{target} has message.timestamp.type=LogAppendTime, so the broker replaces the timestamps")
 
     def _chosen_partitions(self) -> Sequence[int]:
         """Return the partitions to read, or none for all. Raises ValueError."""
@@ -210,7 +209,6 @@ class Copy:
             if self._selection.has_undecoded:
                 self.error = "the filter cannot judge a record that it could not decode"
                 return
-            yield from self._check_keys(chosen)
             self._count(chosen, (yield from self._send(chosen, now_ms)))
         except KafkaError as error:
             self.error = str(error)
@@ -239,15 +237,13 @@ class Copy:
             yield
         return chosen
 
-    def _check_keys(self, chosen: list[Consumed]) -> Work[None]:
-        """Add the warning about the partitioner once a record has a key."""
-        if self._partitioner == SAME and self._sent.total() < _CHECKED_KEYS:
-            for each in chosen[:_CHECKED_KEYS]:
-                self._key_warning = self._key_warning or self._placement.check(each.record.key, each.partition_index)
-                yield
-        is_new = self._key_warning and self._key_warning not in self.warnings
-        if is_new and any(each.record.key is not None for each in chosen):
-            self._warn(self._key_warning)
+    def _check_records(self, chosen: list[Consumed], records: list[NewRecord], now_ms: int) -> Work[None]:
+        """Warn of what the records would lose. Their schema ids stay valid, because the cluster is the same."""
+        if len(self._sources) > 1:
+            for (topic, index), group in groupby(chosen, attrgetter("partition")):
+                self._check.records.add_source_keys(topic, index, [each.record.key for each in group])
+        for warning in (yield from self._check.before_writing(records, now_ms)):
+            self._warn(warning)
 
     def _send(self, chosen: list[Consumed], now_ms: int) -> Work[Sequence[int | KafkaError]]:
         """Return each record's new partition, or its error."""
@@ -260,6 +256,7 @@ class Copy:
             records.append(NewRecord(index, record.key, record.value, record.headers, timestamp))
         if not records:
             return []
+        yield from self._check_records(chosen, records, now_ms)
         if self._plan.is_dry_run:
             return list((yield from self._run(self._producer.place(records))))
         self._unconfirmed = chosen

@@ -94,7 +94,7 @@ def test_keys_and_a_protobuf_message_with_an_import(cluster):
     expected = [(key + b"\2\2a", value + b"\n\6\n\4Zo\xc3\xab"), (None, value), (key + b"\0", None)]
     assert [record[1:3] for record in stored(cluster, "keyed")] == expected
     assert run("consume keyed -e -K |") == lines
-    run('produce keyed -k "a"', '{"n": 1}')
+    assert "written as A" in klamm("produce", "keyed", "-k", '"a"', stdin='{"n": 1}').err
     assert stored(cluster, "keyed")[-1][1:3] == (expected[0][0], value[:5] + b"\0\x08\1")
 
 
@@ -148,7 +148,10 @@ def test_a_schema_of_another_context(cluster):
     run("produce ours --value-schema :.team:ours-value", "0.5")
     line = run("consume ours -e --json")
     assert json.loads(line).items() >= {"value": 0.5, "value_schema": {"id": 2, "context": ".team"}}.items()
-    run("produce theirs --json", line)
+    # The bytes name no context, so a consumer of the other topic would take id 2 from the default one.
+    ask(cluster, "/subjects/first/versions", '"int"')
+    ask(cluster, "/subjects/second/versions", '"long"')
+    assert "not the schema that the dump names" in klamm("produce", "theirs", "--json", stdin=line).err
     assert stored(cluster, "theirs") == stored(cluster, "ours")
 
 

@@ -1,28 +1,45 @@
-"""Warns if `klamm produce` would change its input's records, their order or their keys' partitions."""
+"""Warns if `klamm produce` seems to read its input in the wrong format, and runs the write check on its records."""
 
 from __future__ import annotations
 
 import argparse
 import re
-from collections.abc import Mapping
-from contextlib import suppress
-from functools import cached_property
-from typing import Any, Final
+import time
+from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli.commands.registry_hints import hint_for_produce
+from klamm.cli.commands.json_documents import is_unfinished
+from klamm.cli.commands.registry_hints import brokers_registry, hint_for_produce
 from klamm.cli.connecting import report
+from klamm.cli.lookups import Lookups
 from klamm.client.blocking import Client
-from klamm.client.key_placement import KeyPlacement, find_placement
-from klamm.client.offsets import LATEST, list_offsets
-from klamm.client.permissions import MAY_READ, with_permissions
-from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.schemas.exported_records import CSV_HEADER
+from klamm.record_tools.write_check.check import TargetRegistry, WriteCheck
+from klamm.record_tools.write_check.facts import Origin, WritePlan
+from klamm.record_tools.write_check.verdicts import Doubt
+from klamm.schemas.exact_json import is_json
+from klamm.schemas.exported_records import CSV_HEADER, KCAT_START, fingerprints_in
+from klamm.schemas.record_json import PARTS
+
+if TYPE_CHECKING:
+    from klamm.cli.commands.schema_input import SchemaInput
+    from klamm.client.producing import NewRecord
 
 _REFUSED_LINES: Final = 1000
 """A reversed export is refused within this many lines. Later, stopping would leave half an import, so it only warns."""
-_CHECKED_KEYS: Final = 1000
-_LOOKUP_TIMEOUT_S: Final = 2.0
 _JSON_RECORD: Final = re.compile(rb'\{"topic": ?"[^"]+", ?"partition": ?\d+, ?"offset": ?\d+, ?"timestamp"')
+_ADVICE: Final = {
+    Doubt.FOREIGN_SCHEMA: (
+        "If the source has another registry, register its schemas here, and pass --registry to both `consume` and "
+        "`produce`; or choose a schema with --{part}-schema"
+    ),
+    Doubt.UNCHECKED_SCHEMA: "Pass --registry URL to check it, or --registry '' to accept it",
+    Doubt.OTHER_MESSAGE: "Choose the message with --{part}-message",
+    Doubt.RETENTION: 'Raise retention.ms, or remove the field "timestamp"',
+    Doubt.KEPT_PARTITIONS: "Pass --partitioner auto to place them by key, or --partitioner same to accept that",
+    Doubt.MOVED_KEY: "Pass --partitioner auto to place them by key",
+    Doubt.DEFAULT_PARTITIONER: "Pass --partitioner auto to follow the topic's records",
+    Doubt.REVERSED_OFFSETS: "Sort the lines by offset",
+    Doubt.MERGED_PARTITIONS: "Sort the lines by timestamp",
+}
 
 
 class ReversedExport(Exception):
@@ -30,36 +47,59 @@ class ReversedExport(Exception):
 
 
 class InputWarnings:
-    """Checks each line before it is sent, and prints each warning once."""
+    """Checks each line before it is sent, and prints each warning once. Close it after the last line."""
 
-    def __init__(self, client: Client, args: argparse.Namespace, partition_count: int) -> None:
-        self._client = client
-        self._args = args
-        self._topic = args.topic
+    def __init__(self, client: Client, args: argparse.Namespace, plan: WritePlan, schemas: SchemaInput | None) -> None:
+        self._client, self._args, self._schemas = client, args, schemas
+        self._lookups = Lookups(client)
+        self.check = WriteCheck(plan, self._lookups.run, _ADVICE, self._find_registry)
+        self._records: list[NewRecord] = []
         self._line_count = 0
+        self._first_lines: list[bytes] = []
         self._checks_schema = True
-        self._checks_order = True
-        self._checks_keys = args.partition is None and args.partitioner is None
-        self._checks_target = True
-        self._placement = KeyPlacement(args.topic, partition_count)
-        self._last_offsets: dict[str, int] = {}
+        self._parts_with_own_ids = [part for part in PARTS if not _is_replaced(args, part)]
+        if schemas is not None:
+            self.check.records.default_messages = schemas.default_messages
 
-    def check_line(self, line: bytes, row: Mapping[str, Any], key: bytes | None, partition: int | None) -> None:
-        """Check a valid line, whose record goes to `partition`. With --json, `row` has the line's fields."""
+    def check_layout(self, lines: list[bytes]) -> None:
+        """Warn if the input begins with a JSON document that spans lines. Call it before the lines are parsed."""
+        if len(self._first_lines) == 2:
+            return
+        self._first_lines = [*self._first_lines, *filter(bytes.strip, lines)][:2]
+        if len(self._first_lines) == 2 and _begins_document(*self._first_lines):
+            report("each line is read on its own, although the first ones are one JSON document: pass --documents")
+
+    def check_line(self, line: bytes, row: dict[str, Any], record: NewRecord) -> None:
+        """Check a valid line and its record. With --json, `row` has the line's fields."""
         self._line_count += 1
+        self._records.append(record)
         if self._line_count == 1 and not self._args.json:
             self._check_format(line)
         if not isinstance(row.get("offset"), int):
             self._check_schema()
             return
-        self._check_order(row)
-        if self._checks_target and row.get("topic") == self._topic:
-            self._check_target(row.get("partition") or 0, row["offset"])
-        if partition is not None and self._checks_keys and self._placement.key_count < _CHECKED_KEYS:
-            self._placement.add(key, partition)
+        topic = row.get("topic")
+        origin = Origin(topic if isinstance(topic, str) else None, row.get("partition"), row["offset"])
+        reversal = self.check.records.add_origin(origin, record.key)
+        if reversal and "value_kind" in row and self._line_count <= _REFUSED_LINES:
+            raise ReversedExport(f'{reversal}: remove the field "offset", or export with "oldest first"')
+        self.check.records.add_foreign_ids(record, origin.topic, fingerprints_in(row, self._parts_with_own_ids))
+
+    def check_records(self) -> None:
+        """Check the records of the lines since the last call, before they are sent."""
+        records, self._records = self._records, []
+        for warning in self._client.run(self.check.before_writing(records, time.time_ns() // 1_000_000)):
+            report(warning)
+
+    def check_end(self) -> None:
+        self.check.records.is_complete = True
+        self.check_records()
+
+    def close(self) -> None:
+        self._lookups.close()
 
     def _check_format(self, line: bytes) -> None:
-        if _JSON_RECORD.match(line):
+        if _JSON_RECORD.match(line) or KCAT_START.match(line):
             report("each line is sent as a value, although the first looks like a whole record: for those, pass --json")
         elif line.startswith(CSV_HEADER.encode()):
             report(
@@ -67,58 +107,23 @@ class InputWarnings:
             )
 
     def _check_schema(self) -> None:
-        if self._checks_schema and (hint := hint_for_produce(self._client, self._args, self._topic)):
+        if self._checks_schema and (hint := hint_for_produce(self._client, self._args, self._args.topic)):
             report(hint)
         self._checks_schema = False
 
-    def _check_order(self, row: Mapping[str, Any]) -> None:
-        source, offset = f"{row.get('topic')}-{row.get('partition')}", row["offset"]
-        previous = self._last_offsets.get(source, offset)
-        self._last_offsets[source] = offset
-        if offset >= previous:
-            return
-        finding = f"offset {offset} of {source} follows {previous}"
-        if "value_kind" in row and self._line_count <= _REFUSED_LINES:
-            raise ReversedExport(f'{finding}: remove the field "offset", or export with "oldest first"')
-        if self._checks_order and "partition" in row:  # otherwise the lines may come from several partitions
-            self._checks_order = False
-            report(f"{finding}, so a key's old value may arrive after its new one: sort the lines by offset")
+    def _find_registry(self) -> TargetRegistry:
+        if self._schemas is not None:
+            return TargetRegistry(self._schemas.registry.schemas)
+        return brokers_registry(self._client, self._args)
 
-    def _check_target(self, index: int, offset: int) -> None:
-        """Warn if a line seems to come from the target. The name does not tell: a restore elsewhere keeps it too."""
-        if offset < self._target_ends.get(index, 0):
-            self._checks_target = False
-            report(
-                f"the input comes from {self._topic}, and the target already has its offsets, "
-                "so it may get these records twice, and a deleted key may come back"
-            )
 
-    @cached_property
-    def _target_ends(self) -> dict[int, int]:
-        partitions = [(self._topic, index) for index in range(self._placement.partition_count)]
-        with suppress(KafkaError, ProtocolError), self._client.for_lookups(_LOOKUP_TIMEOUT_S, retry_s=0) as own:
-            ends = own.run(list_offsets(partitions, LATEST, is_partial=True))
-            return {index: end.offset for (_, index), end in ends.items()}
-        return {}
+def _is_replaced(args: argparse.Namespace, part: str) -> bool:
+    """Return whether an option gives the keys or values another schema than they have in the input."""
+    is_fixed = part == "key" and args.key is not None
+    return is_fixed or bool(getattr(args, f"{part}_schema") or getattr(args, f"{part}_message"))
 
-    @cached_property
-    def _target_placement(self) -> KeyPlacement:
-        """The target's keys before the first line with a key is sent, or none if they cannot be read."""
-        if self._placement.partition_count > 1:
-            with suppress(KafkaError, ProtocolError), self._client.for_lookups(_LOOKUP_TIMEOUT_S, retry_s=0) as own:
-                permitted = own.run(with_permissions(self._topic)).topic_authorized_operations
-                if permitted > 0 and permitted & MAY_READ:
-                    return own.run(find_placement(self._topic))
-        return KeyPlacement(self._topic, self._placement.partition_count)
 
-    def check_keys(self, *, is_complete: bool = False) -> None:
-        """Check the partitions of the keys so far. Call it before they are sent, and at the end of the input."""
-        placement = self._placement
-        if not self._checks_keys or not placement.key_count:
-            return
-        if placement.may_split_keys(counts_unused=is_complete) or placement.contradicts(self._target_placement):
-            self._checks_keys = False
-            report(
-                f"the records keep their partition numbers, so a key may be in two partitions of {self._topic}. "
-                "Pass --partitioner auto to place them by key, or --partitioner same to accept that"
-            )
+def _begins_document(first: bytes, second: bytes) -> bool:
+    """Return whether the second line continues JSON that the first leaves open. A test may send broken JSON too."""
+    both = first + b"\n" + second
+    return is_unfinished(first) and (is_unfinished(both) or is_json(both.decode(errors="replace")))

@@ -10,12 +10,13 @@ import random
 import re
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from itertools import chain
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli import keep_abbreviations
 from klamm.cli.commands.input_warnings import InputWarnings, ReversedExport
+from klamm.cli.commands.json_documents import split_documents
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
     add_command,
@@ -33,22 +34,30 @@ from klamm.cli.record_streams import LineProducer, input_chunks, split_lines
 from klamm.client.blocking import Client
 from klamm.client.configs import BROKER, describe_configs
 from klamm.client.key_placement import AUTO, PARTITIONERS, SAME, find_placement
-from klamm.client.partitioners import JAVA
+from klamm.client.partitioners import HASHES, JAVA
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import KafkaError
 from klamm.record_tools.number_sets import EVERY_NUMBER, NumberSet
-from klamm.schemas.exported_records import from_export
-from klamm.schemas.record_json import PARTS, from_object, read_json_line
+from klamm.record_tools.write_check.facts import WritePlan
+from klamm.schemas.exported_records import from_export, read_record_line
+from klamm.schemas.record_json import PARTS, from_object
 from klamm.system.command_lines import join_command
+
+if TYPE_CHECKING:
+    from klamm.cli.commands.schema_input import SchemaInput
 
 _Read = Callable[[bytes | None, bytes, Any], NewRecord | None]
 
 _EPILOG: Final = f"""\
-Each line is sent without its line ending. With --json, a line is a record as `klamm consume --json` prints it or the
-console exports it; only "value" is required. The command stops at the first invalid line or rejected record, although
-other partitions may have got later lines. After a failure or Ctrl-C, it says what is stored, and how to send the rest.
+Each line is sent without its line ending. With --json, a line is a record as `klamm consume --json` or `kcat -J` prints
+it, or the console exports it; only "value" is required. The command stops at the first invalid line or rejected record,
+although other partitions may have got later lines. After a failure or Ctrl-C, it says what is stored, and how to send
+the rest.
+
+With --documents, JSON documents take the place of lines. They may be indented, and are sent without that whitespace.
+Each element of a top-level array is a document.
 
 With --registry, keys and values are JSON, and are encoded with the latest schemas of TOPIC-key and TOPIC-value if
 these exist. SCHEMA is latest, none, an id, SUBJECT or SUBJECT@VERSION, or a file (.avsc, .proto, .json) to register.
@@ -58,6 +67,7 @@ these exist. SCHEMA is latest, none, an id, SUBJECT or SUBJECT@VERSION, or a fil
 examples:
   echo hello | klamm produce orders
   klamm produce orders --key-separator : --header source=import < orders.txt
+  klamm produce orders --documents < orders.json
   echo '{{"key": "a", "value": null}}' | klamm produce orders --json
   echo '{{"id": 7}}' | klamm produce orders --registry http://127.0.0.1:8081 --value-schema order.avsc
   klamm consume orders --exit --json | klamm produce copy --json -b other:9092 --partitioner same"""
@@ -96,8 +106,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     keep_abbreviations(parser, "--partition", *abbreviations)
     parser.add_argument(
         "--lines", type=_line_numbers, default=EVERY_NUMBER, metavar="RANGES",
-        help="send only these lines of the input, such as 2,5-9,40-",
+        help="send only these lines or documents of the input, such as 2,5-9,40-",
     )  # fmt: skip
+    parser.add_argument("--documents", action="store_true", help="read JSON documents or an array, instead of lines")
     parser.add_argument("-Z", "--tombstone", action="store_true", help="send empty values as null")
     parser.add_argument("-z", "--compression", choices=NAMES, default="none", help="the codec (default: none)")
     parser.add_argument("--acks", choices=("all", "-1", "1"), default="all", help="1 waits only for the leader")
@@ -143,12 +154,15 @@ def _produce(client: Client, args: argparse.Namespace) -> int:
         raise ValueError("the standard input is closed")
     if args.json and args.key_separator:
         raise ValueError("--key-separator and --json exclude each other")
-    read = _reader(args)
+    if args.documents and args.key_separator:
+        raise ValueError("--key-separator and --documents exclude each other: for keys, pass --json")
+    schemas = _schema_input(args)
     count = _partition_count(client, args.topic)
     if args.partition is not None and args.partition >= count:
         raise NoSuchPartition(args.topic, args.partition)
     acks = 1 if args.acks == "1" else -1
-    partitioner = _partitioner(client, args)
+    placement = client.run(find_placement(args.topic)) if args.partitioner == AUTO else None
+    partitioner = placement.best() if placement else args.partitioner if args.partitioner in HASHES else JAVA
     producer = Producer(
         args.topic,
         random.getrandbits(31),
@@ -159,9 +173,21 @@ def _produce(client: Client, args: argparse.Namespace) -> int:
     )
     if acks == -1:
         client.run(producer.make_idempotent())
-    warnings = InputWarnings(client, args, count)
-    sender = LineProducer(client, producer, _parser(args, read, count, warnings), args.lines)
-    status = run_reporting(lambda: _send_input(sender, warnings))
+    plan = WritePlan(
+        args.topic,
+        count,
+        partitioner,
+        is_chosen=args.partitioner in HASHES,
+        is_detected=args.partitioner == AUTO,
+        checks_keys=args.partition is None,
+        accepts_partitions=args.partitioner == SAME,
+    )
+    with closing(InputWarnings(client, args, plan, schemas)) as warnings:
+        warnings.check.target.placement = placement
+        noun = "document" if args.documents else "line"
+        parse = _parser(args, _reader(args, schemas), count, warnings, noun)
+        sender = LineProducer(client, producer, parse, args.lines, noun)
+        status = run_reporting(lambda: _send_input(sender, warnings, args.documents))
     summary = f"{amount(sender.count, 'record')} produced"
     if status:
         if sender.has_sent or sender.signals.status:
@@ -178,20 +204,22 @@ def _produce(client: Client, args: argparse.Namespace) -> int:
     return 0
 
 
-def _send_input(sender: LineProducer, warnings: InputWarnings) -> int:
+def _send_input(sender: LineProducer, warnings: InputWarnings, has_documents: bool) -> int:
     """Send standard input, and return the exit status for the signal that has stopped it, or 0."""
     bar = progress_bar("producing", file_size(sys.stdin), not sys.stdin.isatty(), is_delayed=True)
     try:
         with sender.signals, bar as progress:
-            for lines in split_lines(_input(progress)):
-                sender.send(lines, before_sending=warnings.check_keys)
+            chunks = split_lines(_input(progress))
+            for lines in split_documents(chunks) if has_documents else chunks:
+                warnings.check_layout(lines)
+                sender.send(lines, before_sending=warnings.check_records)
     except KeyboardInterrupt:
         return sender.signals.status or 130
     except ReversedExport as error:
         raise ValueError(error) from None
     except MemoryError:
         raise ValueError("a line of the input does not fit into memory") from None
-    warnings.check_keys(is_complete=True)
+    warnings.check_end()
     if sender.is_input_too_short:
         report("the input ends before the last range of --lines: is it the same input as before?")
     return 0
@@ -200,23 +228,15 @@ def _send_input(sender: LineProducer, warnings: InputWarnings) -> int:
 def _report_rest(sender: LineProducer, args: argparse.Namespace, partitioner: str) -> None:
     """Say which lines are in doubt after a stop, and how to send those that are not known to be stored."""
     if sender.in_doubt:
-        noun = "line" if len(sender.in_doubt) == 1 else "lines"
+        noun = sender.noun if len(sender.in_doubt) == 1 else f"{sender.noun}s"
         report(f"more may have been stored without a confirmation: {noun} {NumberSet.of(sender.in_doubt)}")
     options = ["--lines", str(sender.remaining)]
     if args.partitioner == AUTO:  # the topic has other records now, so auto could choose differently
         options += ["--partitioner", partitioner]
     can_repeat_input = not sys.stdin.isatty()
     if sender.remaining and can_repeat_input:
-        report(f"to go on with the same lines in the same order, repeat the command with {join_command(options)}")
-
-
-def _partitioner(client: Client, args: argparse.Namespace) -> str:
-    if args.partitioner in (None, SAME):
-        return JAVA
-    name, warning = client.run(find_placement(args.topic)).choose(args.partitioner)
-    if warning:
-        report(warning)
-    return name
+        rest = join_command(options)
+        report(f"to go on with the same {sender.noun}s in the same order, repeat the command with {rest}")
 
 
 def _partition_count(client: Client, name: str) -> int:
@@ -252,21 +272,27 @@ def _input(progress: Callable[[int], None] | None) -> Iterator[bytes]:
         decoder.decode(b"", final=True)
 
 
-def _reader(args: argparse.Namespace) -> _Read:
-    """Return a function that builds a record from a line's key (or None), the rest of the line, and its parsed JSON.
-
-    Raises ValueError for invalid options. The returned function raises ValueError for an invalid line.
-    """
+def _schema_input(args: argparse.Namespace) -> SchemaInput | None:
+    """Connect to the registry if one is named. Raises ValueError for invalid options."""
     if url := registry_url(args):
         from klamm.cli.commands.schema_input import SchemaInput
 
-        schemas = SchemaInput(url, args)
-        if args.json:
-            return lambda key, rest, row: schemas.from_json(rest)
-        return lambda key, rest, row: schemas.from_text(key, rest)
+        return SchemaInput(url, args)
     for option in ("key_schema", "key_message", "value_schema", "value_message", "proto_path"):
         if getattr(args, option) is not None:
             raise ValueError(f"--{option.replace('_', '-')} requires --registry")
+    return None
+
+
+def _reader(args: argparse.Namespace, schemas: SchemaInput | None) -> _Read:
+    """Return a function that builds a record from a line's key (or None), the rest of the line, and its parsed JSON.
+
+    The returned function raises ValueError for an invalid line.
+    """
+    if schemas is not None:
+        if args.json:
+            return lambda key, rest, row: schemas.from_json(rest)
+        return lambda key, rest, row: schemas.from_text(key, rest)
 
     def read(key: bytes | None, rest: bytes, row: Any) -> NewRecord:
         record = from_object(from_export(row)) if args.json else NewRecord(None, key, rest)
@@ -282,6 +308,7 @@ def _parser(
     read: _Read,
     partition_count: int,
     warnings: InputWarnings,
+    noun: str,
 ) -> Callable[[bytes, int], NewRecord | None]:
     missing: set[int] = set()
 
@@ -294,10 +321,12 @@ def _parser(
         if args.json and not line.strip():
             return None
         try:
-            row = read_json_line(line, is_strict=False) if args.json else {}
+            row = read_record_line(line, is_strict=False) if args.json else {}
             record = read(key, line, row)
         except ValueError as error:
-            raise ValueError(f"line {number}: {error}") from None
+            is_array = args.json and not args.documents and line.lstrip().startswith(b"[{")
+            advice = "; for an array of records, pass --documents" if is_array else ""
+            raise ValueError(f"{noun} {number}: {error}{advice}") from None
         if record is None:
             return None
         partition = record.partition if args.partition is None else args.partition
@@ -305,12 +334,13 @@ def _parser(
             partition = None
         if partition is not None and partition >= partition_count:
             if args.partitioner == SAME:
-                raise ValueError(f"line {number}: {args.topic} has no partition {partition}")
+                raise ValueError(f"{noun} {number}: {args.topic} has no partition {partition}")
             if not missing:
                 report(f"{args.topic} has no partition {partition}: such records go to the partitions of their keys")
             missing.add(partition)
             partition = None
-        warnings.check_line(line, row, record.key, partition)
-        return NewRecord(partition, record.key, record.value, (*record.headers, *args.header), record.timestamp_ms)
+        record = NewRecord(partition, record.key, record.value, (*record.headers, *args.header), record.timestamp_ms)
+        warnings.check_line(line, row, record)
+        return record
 
     return parse

@@ -19,9 +19,11 @@ from klamm.client.reading import Consumed
 from klamm.client.registry_lookup import NamedRegistry, last_record, named_registry
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.records import Record
+from klamm.record_tools.write_check.check import TargetRegistry
 from klamm.schemas.record_json import PARTS, apparent_schema_id
 
 _TIMEOUT_S: Final = 0.5
+_SCHEMA_TIMEOUT_S: Final = 2.0
 _FAILURES: Final = (KafkaError, ProtocolError, OSError, ValueError)
 
 
@@ -52,7 +54,26 @@ def hint_for_consume(client: Client, args: argparse.Namespace, consumed: Consume
     registry = None
     with suppress(*_FAILURES), client.for_lookups(_TIMEOUT_S, retry_s=0) as own:
         registry = find_registry(own)
-    return f"{evidence}: to decode such records, {_advice(registry)}"
+    purpose = "to decode such records"
+    if getattr(args, "json", False):
+        purpose += ", and to keep their schemas in a cluster with another registry"
+    return f"{evidence}: {purpose}, {_advice(registry)}"
+
+
+def brokers_registry(client: Client, args: argparse.Namespace) -> TargetRegistry:
+    """Return the registry with which to check schema ids if the user has named none."""
+    if _has_chosen(args):
+        return TargetRegistry()
+    with suppress(*_FAILURES), client.for_lookups(_TIMEOUT_S, retry_s=0) as own:
+        registry = find_registry(own)
+        if registry is not None and not registry.url:
+            return TargetRegistry()  # klamm without a registry
+        if registry is not None and is_confirmed(registry, _TIMEOUT_S):
+            from klamm.http.message import Response
+            from klamm.schemas.lookup import Schemas  # imported late: it loads asyncio
+
+            return TargetRegistry(Schemas(lambda request: Response(*_send(registry, request.path, request.query))))
+    return TargetRegistry(is_unknown=True)
 
 
 def find_registry(client: Client) -> NamedRegistry | None:
@@ -81,13 +102,21 @@ def _has_chosen(args: argparse.Namespace) -> bool:
 
 
 def _get(registry: NamedRegistry, target: str, timeout_s: float) -> Any:
+    _, body = _send(registry, target, timeout_s=timeout_s)
+    return json.loads(body)
+
+
+def _send(
+    registry: NamedRegistry, path: str, query: str = "", timeout_s: float = _SCHEMA_TIMEOUT_S
+) -> tuple[int, bytes]:
     from klamm.cli.http_access import parse_url, send  # imported late: most commands need no HTTP
 
     url = parse_url(registry.url, is_https=False)
     if url is None:
         raise ValueError(f"{registry.url} is not a URL")
-    _, body, _ = send(url, None, timeout_s, "GET", target, b"", "", agent=LOOKUP_CLIENT_ID)
-    return json.loads(body)
+    target = f"{path}?{query}" if query else path
+    status, body, _ = send(url, None, timeout_s, "GET", target, b"", "", agent=LOOKUP_CLIENT_ID)
+    return status, body
 
 
 def _subject_evidence(registry: NamedRegistry, topic: str) -> str:

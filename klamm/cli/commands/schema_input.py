@@ -11,10 +11,11 @@ from klamm.cli.commands.registry_client import subject_path
 from klamm.cli.commands.schema_files import SchemaFiles
 from klamm.cli.connecting import report
 from klamm.runtime.steps import run_to_completion
-from klamm.schemas.exported_records import from_export
+from klamm.schemas.exported_records import from_export, read_record_line
+from klamm.schemas.fingerprints import SchemaFinder
 from klamm.schemas.lookup import Form, NoSchemaError, Schema
 from klamm.schemas.record_json import PARTS, SCHEMA_TYPES, as_shown, read_json_line
-from klamm.schemas.record_values import choice_in, encode, find_form, parse_choice
+from klamm.schemas.record_values import choice_in, encode, find_form, parse_choice, with_local_ids
 
 if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
@@ -30,8 +31,8 @@ class SchemaInput:
     """
 
     def __init__(self, url: str, args: argparse.Namespace) -> None:
-        self._registry, self._args = connect_registry(url, args), args
-        self._files = SchemaFiles(self._registry, args, registers_imports=True)
+        self.registry, self._args = connect_registry(url, args), args
+        self._files = SchemaFiles(self.registry, args, registers_imports=True)
         self._chosen: dict[str, Form | None] = {}
         """The schemas that command-line options have selected, under the keys "key" and "value"."""
         self._latest: dict[str, Form | None] = {}
@@ -48,6 +49,9 @@ class SchemaInput:
         self._forms = self._latest | self._chosen
         self._missing_messages: set[str] = set()
         self._plain_parts: set[str] = set()
+        self._finder = SchemaFinder(self.registry.schemas, args.topic)
+        self.default_messages: dict[str, str] = {}
+        """For "key" and "value", the Protobuf message that has been written only because it is the first of several."""
         self._fixed: dict[str, Any] = {}
         if args.key is not None:
             self._fixed = self._fields("key", args.key, "--key")
@@ -55,10 +59,13 @@ class SchemaInput:
     def from_json(self, line: bytes) -> NewRecord:
         """Encode a line of --json input as a record. Raises ValueError."""
         parts_to_encode = [part for part, form in self._chosen.items() if form is not None and part not in self._fixed]
-        row = from_export(read_json_line(line, is_strict=True), parts_to_encode)
+        row = from_export(read_record_line(line, is_strict=True), parts_to_encode)
         if not isinstance(row, dict):
             return self._encode(row, {})
         row = {name: value for name, value in row.items() if not (self._fixed and name == "key_schema")} | self._fixed
+        if "key_fingerprint" in row or "value_fingerprint" in row:
+            parts = [part for part in PARTS if part not in self._chosen and part not in self._fixed]
+            row = run_to_completion(with_local_ids(self._finder, row, parts))
         if self._args.tombstone and row.get("value") == "" and not row.get("value_schema"):
             row["value"] = None
         # A line with an offset but no schema comes from `klamm consume` without a registry, and is already encoded.
@@ -68,9 +75,29 @@ class SchemaInput:
             forms[part] = self._for_message_of(row, part)
         if "value_schema" not in row and "offset" not in row and row.get("value") is not None:
             self._check_has_schema()
-        if "offset" in row:
-            self._warn_of_decoded(row)
-        return self._encode(row, forms)
+        if "offset" not in row:
+            return self._encode(row, forms)
+        self._warn_of_decoded(row)
+        try:
+            return self._encode(row, forms)
+        except ValueError as error:
+            raise ValueError(f"{error}{self._advice_for_dump(row, str(error))}") from None
+
+    def _advice_for_dump(self, row: dict[str, Any], problem: str) -> str:
+        """Return the likely cause if a dump's key or value does not fit the schema that has its id here, or ""."""
+        part = next((part for part in PARTS if problem.startswith(part) and part not in self._chosen), None)
+        choice = row.get(f"{part}_schema")
+        if (
+            part is None
+            or not isinstance(choice, dict)
+            or "id" not in choice
+            or self._finder.has_found(row.get(f"{part}_fingerprint"))
+        ):
+            return ""
+        return (
+            f". If the dump comes from another registry, its schema id {choice['id']} has another meaning here: "
+            f"register the source's schema, and pass --{part}-schema"
+        )
 
     def _warn_of_decoded(self, row: dict[str, Any]) -> None:
         """Warn once for each part that is sent as plain JSON, although the topic has a schema for it."""
@@ -124,7 +151,16 @@ class SchemaInput:
             raise ValueError(f"the registry has no subject {subject}: pass --value-schema with a file, or with none")
 
     def _encode(self, row: Any, forms: dict[str, Form | None]) -> NewRecord:
-        return run_to_completion(encode(self._registry.schemas, self._args.topic, row, forms))
+        record = run_to_completion(encode(self.registry.schemas, self._args.topic, row, forms))
+        for part, form in forms.items():
+            if form is not None and len(form.schema.codecs) > 1 and part not in self.default_messages:
+                self._note_default_message(row, part, form)
+        return record
+
+    def _note_default_message(self, row: dict[str, Any], part: str, form: Form) -> None:
+        is_named = getattr(self._args, f"{part}_message") or (choice_in(row, part) or {}).get("message")
+        if row.get(part) is not None and not is_named:
+            self.default_messages[part] = form.codec.name
 
     def _latest_of(self, part: str) -> Form | None:
         try:
@@ -139,10 +175,10 @@ class SchemaInput:
         if not text.startswith("subject:") and (kind := SCHEMA_TYPES.get(os.path.splitext(text)[1].lower())):
             content = self._files.body(kind, text)
             if message and kind == "PROTOBUF":  # check the message name before registering anything
-                Schema(0, kind, "", run_to_completion(self._registry.schemas.codecs_of(content))).form(message)
-            choice = {"id": self._registry.ask(subject_path(f"{topic}-{part}") + "/versions", content)["id"]}
+                Schema(0, kind, "", run_to_completion(self.registry.schemas.codecs_of(content))).form(message)
+            choice = {"id": self.registry.ask(subject_path(f"{topic}-{part}") + "/versions", content)["id"]}
         if choice is None:
             if message:
                 raise ValueError(f"--{part}-message needs a schema")
             return None
-        return run_to_completion(find_form(self._registry.schemas.fresh(), topic, part, choice | {"message": message}))
+        return run_to_completion(find_form(self.registry.schemas.fresh(), topic, part, choice | {"message": message}))

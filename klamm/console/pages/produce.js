@@ -56,7 +56,7 @@ function Form({ topic, record, schemas, cluster, notice }) {
         value=${draft.copies} onInput=${(event) => set({ copies: event.currentTarget.value })} /></label>
       ${body.copies > 1 && html`<small>{{n}} is replaced by each copy's number</small>`}
     </div>
-    <${Problem} text=${result.problem} />
+    <${Problem} text=${result.problem || sent?.warnings?.join(". ")} />
     <div class="actions">
       ${sent && html`<span class="done grow" role="status">
         ${sent.count > 1 ? `${plural(sent.count, "record")} sent, the last one` : "Sent"} to${" "}

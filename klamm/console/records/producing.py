@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import binascii
 import struct
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 from uuid import UUID
 
+from klamm.client.operation import LOOKUP_CLIENT_ID
 from klamm.client.producing import NewRecord, Producer
 from klamm.console.errors import ConsoleError
 from klamm.console.parameters import Parameters
 from klamm.kproto.errors import KafkaError
 from klamm.record_tools.formats import NUMBERS
+from klamm.record_tools.write_check.check import WriteCheck
+from klamm.record_tools.write_check.facts import WritePlan
+from klamm.record_tools.write_check.verdicts import Doubt
 from klamm.runtime.steps import Pace
 from klamm.schemas.budget import Budget
 from klamm.schemas.exact_json import decimal_of, read_exact, write_exact
@@ -22,6 +26,7 @@ from klamm.schemas.exported_records import SCHEMA_KINDS
 from klamm.schemas.lookup import NoSchemaError, naming_header
 from klamm.schemas.record_json import PARTS, as_base64
 from klamm.schemas.values import real_number
+from klamm.server.cluster_client import ClusterClient
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
@@ -42,6 +47,8 @@ A chunk also has at most `_SENT_RECORDS` records.
 _FORMATS: Final = ("text", "json", *NUMBERS, "uuid", "base64", "hex")
 _OF_SCHEMA: Final = ("subject", "message", "like")
 _OFFERS_MAX: Final = 50
+_LOOKUP_TIMEOUT_MS: Final = 2000
+_ADVICE: Final = {Doubt.DEFAULT_PARTITIONER: "To follow the topic's records, enter the partition"}
 
 
 class Producing:
@@ -50,13 +57,25 @@ class Producing:
         self._next = 0
 
     def produce(self, cluster: Cluster, parameters: Parameters) -> Work[Json]:
-        """Produce a record, or several copies of it. In copies, `{{n}}` is replaced by the copy's number."""
+        """Produce a record, or several copies of it. In copies, `{{n}}` is replaced by the copy's number.
+
+        The result has `warnings` if the write check has any.
+        """
+        own = ClusterClient(cluster.broker, LOOKUP_CLIENT_ID, _LOOKUP_TIMEOUT_MS)
+        with closing(own.for_user(parameters.request).retrying_for(0)) as lookups:
+            return (yield from self._produce(cluster, lookups, parameters))
+
+    def _produce(self, cluster: Cluster, lookups: ClusterClient, parameters: Parameters) -> Work[Json]:
         chosen = [] if parameters.get("partition") in (None, "") else [parameters.number("partition")]
         topic = cluster.topic(parameters.text("topic"), *chosen)
         copies = parameters.number("copies", 1, 1, _COPIES_MAX)
         entered = _InputSerializer(self._schemas.fresh(), parameters, copies)
         headers = yield from entered.headers()
-        timestamp = parameters.number("timestamp", cluster.broker.kafka_clock.time_ms())
+        now_ms = cluster.broker.kafka_clock.time_ms()
+        timestamp = parameters.number("timestamp", now_ms)
+        given_ms = None if timestamp == now_ms else timestamp
+        check = WriteCheck(WritePlan(topic.name, len(topic.partitions), checks_keys=not chosen), lookups.run, _ADVICE)
+        warnings: list[str] = []
         _refuse_accidental_tombstone(parameters)
         producer, records, size = Producer(topic.name, 0), list[NewRecord](), 0
         for number in range(copies):
@@ -67,9 +86,10 @@ class Producing:
             if index is None and key is None:  # round-robin over the partitions
                 self._next += 1
                 index = self._next % len(topic.partitions)
-            records.append(NewRecord(index, key, value, headers))
+            records.append(NewRecord(index, key, value, headers, given_ms))
             size += len(key or b"") + len(value or b"")
             if len(records) == _SENT_RECORDS or size >= _SENT_BYTES or number == copies - 1:
+                warnings += yield from check.before_writing(records, now_ms)
                 for result in (yield from cluster.run(producer.produce(records, timestamp))):
                     if isinstance(result, KafkaError):
                         raise result
@@ -77,7 +97,8 @@ class Producing:
                 records, size = [], 0
             elif not number % 50:
                 yield
-        return {"topic": topic.name, "count": copies, "partition": last.partition, "offset": last.offset}
+        sent: Json = {"topic": topic.name, "count": copies, "partition": last.partition, "offset": last.offset}
+        return sent | {"warnings": warnings} if warnings else sent
 
     def encode(self, parameters: Parameters) -> Work[Json]:
         """Return the key, value and headers that `produce` would send, in base64."""

@@ -7,8 +7,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from klamm.client import configs, offsets
-from klamm.client.key_placement import KeyPlacement
+from klamm.client import offsets
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import partitions_of
 from klamm.control.call import ControlCall
@@ -23,7 +22,7 @@ from klamm.runtime.steps import Work
 
 log = logging.getLogger("klamm.control.seeding")  # a released name, which users configure
 
-_CHECKED_KEYS: Final = 1000
+_RECORDS_PER_STEP: Final = 1000
 
 
 async def create_seed(seed: Seed, call: ControlCall, *, keeps_settings: bool = True) -> None:
@@ -84,9 +83,8 @@ def _produce(context: NodeContext, name: str, rows: Rows, is_count_guessed: bool
             place = f"{rows.place(number, name)}: " if rows.line_numbers else ""
             reason = f"a record of {name} is for partition {record.partition}, which it lacks"
             raise ControlError(BAD_ARGUMENT, place + reason)
-    if rows.line_numbers:
-        yield from _warn_of_split_keys(name, len(partitions), records, is_count_guessed)
-    yield from _warn_of_retention(context, name, records)
+    if rows.line_numbers or any(record.timestamp_ms is not None for record in records):
+        yield from _check(context, name, len(partitions), rows, records, is_count_guessed)
     results = yield from context.run(Producer(name, 0).produce(records, context.clock.time_ms()))
     for number, result in enumerate(results, 1):
         if isinstance(result, KafkaError):
@@ -94,38 +92,32 @@ def _produce(context: NodeContext, name: str, rows: Rows, is_count_guessed: bool
     return note_writes(context, name, records, results)
 
 
-def _warn_of_split_keys(name: str, count: int, records: Sequence[NewRecord], is_count_guessed: bool) -> Work[None]:
-    """Warn if exported records, which keep their partitions, may come from a topic with another partition count."""
-    if count == 1:
-        return
-    placement = KeyPlacement(name, count)
-    for record in records:
-        if placement.key_count == _CHECKED_KEYS:
-            break
-        if record.partition is not None:
-            placement.add(record.key, record.partition)
+def _check(
+    context: NodeContext, name: str, count: int, rows: Rows, records: Sequence[NewRecord], is_count_guessed: bool
+) -> Work[None]:
+    """Log the write check's warnings. Only a dump's partitions and schema ids are in doubt: others are deliberate."""
+    from klamm.record_tools.write_check.check import TargetRegistry, WriteCheck  # startup must not import these
+    from klamm.record_tools.write_check.facts import WritePlan
+    from klamm.record_tools.write_check.verdicts import Doubt
+    from klamm.schemas.exported_records import fingerprints_in
+
+    advice = {
+        Doubt.FOREIGN_SCHEMA: "Register the source's schemas with their ids, or declare the records in a TOML seed",
+        Doubt.RETENTION: "Set retention.ms to -1 to keep the seed's records",
+        Doubt.KEPT_PARTITIONS: "Declare the source's count, as in --topic {topic}:N",
+    }
+    is_dump = bool(rows.line_numbers)
+    plan = WritePlan(name, count, checks_keys=is_dump, is_count_guessed=is_count_guessed, is_empty=True)
+    has_registry = "registry" in context.services
+    check = WriteCheck(
+        plan, context.run, advice, lambda: TargetRegistry(context.schemas.fresh() if has_registry else None)
+    )
+    for start in range(0, len(records), _RECORDS_PER_STEP):
+        chunk = records[start : start + _RECORDS_PER_STEP]
+        if is_dump and has_registry:
+            for record, item in zip(chunk, rows.items[start : start + _RECORDS_PER_STEP], strict=True):
+                check.records.add_foreign_ids(record, name, fingerprints_in(item if isinstance(item, dict) else {}))
+        yield from check.records.add_records(chunk)
         yield
-    if is_count_guessed and placement.key_count and not placement.confirms_partition_count:
-        reason = "that is a guess from the seed's highest partition"
-    elif placement.may_split_keys(counts_unused=False):
-        reason = "the seed's keys do not fit that"
-    else:
-        return
-    log.warning(
-        "topic %s has %d partitions, but %s. Declare the source's count, as in --topic %s:N, "
-        "or a key may end up in two partitions",
-        name, count, reason, name,
-    )  # fmt: skip
-
-
-def _warn_of_retention(context: NodeContext, name: str, records: Sequence[NewRecord]) -> Work[None]:
-    times_ms = [each.timestamp_ms for each in records if each.timestamp_ms is not None and each.timestamp_ms >= 0]
-    if not times_ms:
-        return
-    described = yield from context.run(configs.describe_configs(configs.TOPIC, [name]))
-    settings = {row.name: row.value or "" for row in described.get(name, ())}
-    keeps_timestamps = settings.get("message.timestamp.type") == "CreateTime"
-    if not keeps_timestamps or "delete" not in settings["cleanup.policy"]:
-        return
-    if 0 <= int(settings["retention.ms"]) < context.clock.time_ms() - min(times_ms):
-        log.warning("topic %s has seed records that are older than its retention.ms: set it to -1 to keep them", name)
+    for warning in (yield from check.before_writing([], context.clock.time_ms())):
+        log.warning("%s", warning)

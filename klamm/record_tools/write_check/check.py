@@ -1,0 +1,140 @@
+"""Runs the check for one write: collects the facts, and reports each kind of finding once."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from klamm.client.key_placement import KeyPlacement
+from klamm.client.permissions import MAY_DESCRIBE_CONFIGS, MAY_READ, with_permissions
+from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.record_tools.write_check import lookups
+from klamm.record_tools.write_check.facts import InputFacts, SchemaTag, TargetFacts, TopicSettings, WritePlan
+from klamm.record_tools.write_check.verdicts import Doubt, judge
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.client.operation import Operation
+    from klamm.client.producing import NewRecord
+    from klamm.runtime.steps import Work
+    from klamm.schemas.lookup import Schemas
+
+R = TypeVar("R")
+
+_FAILURES: Final = (KafkaError, ProtocolError, OSError, ValueError)
+
+
+class TargetRegistry(NamedTuple):
+    """`schemas` is None if the cluster has no Schema Registry, or if it `is_unknown`."""
+
+    schemas: Schemas | None = None
+    is_unknown: bool = False
+
+
+class WriteCheck:
+    """Checks the records for one topic. Call `before_writing` with each chunk of them.
+
+    - `run` runs a lookup. It should not retry, and should use connections that a test does not observe.
+    - `advice` has the way out for some doubts, with the placeholders `{topic}`, and `{part}` for "key" or "value".
+    - `find_registry` is called once, and only if records have schema ids.
+    - `records` takes further facts, such as where a dump's records come from.
+
+    A lookup never fails the write, and is left out if the user lacks its permission, because a denial is audited.
+    """
+
+    def __init__(
+        self,
+        plan: WritePlan,
+        run: Callable[[Operation[Any]], Work[Any]],
+        advice: Mapping[Doubt, str],
+        find_registry: Callable[[], TargetRegistry] = TargetRegistry,
+    ) -> None:
+        self._plan, self._run, self._advice, self._find_registry = plan, run, advice, find_registry
+        self.records = InputFacts(plan)
+        self.target = TargetFacts()
+        self._permissions: int | None = None
+        self._registry: TargetRegistry | None = None
+        self._asked_tags: set[SchemaTag] = set()
+        self._reported: set[tuple[Doubt, str]] = set()
+
+    def before_writing(self, records: Sequence[NewRecord], now_ms: int) -> Work[list[str]]:
+        """Add the next records, and return the new warnings."""
+        yield from self.records.add_records(records)
+        yield from self._ask_topic()
+        if self.records.schema_uses or self.records.default_messages:
+            yield from self._ask_about_schemas(now_ms)
+        warnings = []
+        for doubt, text, part in judge(self._plan, self.records, self.target, now_ms):
+            if (doubt, part) not in self._reported:
+                self._reported.add((doubt, part))
+                advice = self._advice.get(doubt, "").format(part=part, topic=self._plan.topic)
+                warnings.append(f"{text}. {advice}" if advice else text)
+        return warnings
+
+    def _ask_topic(self) -> Work[None]:
+        records, target = self.records, self.target
+        topic, count = self._plan.topic, self._plan.partition_count
+        if records.oldest_ms is not None and target.settings is None:
+            is_permitted = yield from self._is_permitted(MAY_DESCRIBE_CONFIGS)
+            target.settings = TopicSettings()
+            if is_permitted:
+                target.settings = yield from self._ask(lookups.topic_settings(topic), target.settings)
+        if records.own_offsets and target.end_offsets is None:
+            target.end_offsets = yield from self._ask(lookups.end_offsets(topic, count), {})
+        if (records.hashed_keys or records.kept_keys.key_count) and target.placement is None:
+            target.placement = KeyPlacement(topic, count)
+            if (yield from self._has_readable_records()):
+                target.placement = yield from self._ask(lookups.recent_keys(topic, count), target.placement)
+            elif self._permissions and not self._plan.is_empty:
+                target.placement.is_readable = False
+
+    def _ask_about_schemas(self, now_ms: int) -> Work[None]:
+        records, target, topic = self.records, self.target, self._plan.topic
+        if self._registry is None:
+            self._registry = self._find_registry()
+            target.is_registry_unknown = self._registry.is_unknown
+        schemas = self._registry.schemas
+        for tag, use in records.schema_uses.items():
+            if schemas is None or tag in self._asked_tags:
+                continue
+            self._asked_tags.add(tag)
+            try:
+                if tag.may_be_long and (yield from lookups.has_subject(schemas, f"{topic}-{tag.part}")):
+                    target.parts_with_subject.add(tag.part)
+                if not tag.may_be_long or use.fingerprint or tag.part in target.parts_with_subject:
+                    target.registered[tag] = yield from lookups.registered(schemas, topic, tag, use)
+            except _FAILURES:
+                schemas, self._registry = None, TargetRegistry()  # each further id would wait for it again
+                target.is_registry_unknown = True
+        # The target's own records can dispel a doubt about an id, so they are read only if there is one.
+        if target.recent_tags is None and (records.default_messages or self._doubts_a_schema(now_ms)):
+            target.recent_tags = {}
+            if (yield from self._has_readable_records()):
+                target.recent_tags = yield from self._ask(lookups.recent_tags(topic, self._plan.partition_count), {})
+        for part in records.default_messages.keys() - target.recent_messages.keys():
+            target.recent_messages[part] = set()
+            if schemas is not None and target.recent_tags:
+                with suppress(*_FAILURES):
+                    names = yield from lookups.messages_in(schemas, topic, part, target.recent_tags)
+                    target.recent_messages[part] = names
+
+    def _doubts_a_schema(self, now_ms: int) -> bool:
+        findings = judge(self._plan, self.records, self.target, now_ms)
+        return any(each.doubt in (Doubt.FOREIGN_SCHEMA, Doubt.UNCHECKED_SCHEMA) for each in findings)
+
+    def _has_readable_records(self) -> Work[bool]:
+        return not self._plan.is_empty and (yield from self._is_permitted(MAY_READ))
+
+    def _is_permitted(self, permission: int) -> Work[bool]:
+        if self._permissions is None:
+            described = yield from self._ask(with_permissions(self._plan.topic), None)
+            self._permissions = 0 if described is None else described.topic_authorized_operations
+        return self._permissions < 0 or bool(self._permissions & permission)  # negative: the broker does not tell
+
+    def _ask(self, operation: Operation[R], fallback: R) -> Work[R]:
+        try:
+            result: R = yield from self._run(operation)
+        except _FAILURES:
+            return fallback
+        return result

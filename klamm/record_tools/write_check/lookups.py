@@ -1,0 +1,105 @@
+"""Asks the target of a write, and its Schema Registry, for the facts that the check needs."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+from urllib.parse import quote
+
+from klamm.client.configs import TOPIC, describe_configs
+from klamm.client.key_placement import KeyPlacement, read_recent
+from klamm.client.offsets import LATEST, list_offsets
+from klamm.kproto.errors import ProtocolError
+from klamm.record_tools.write_check.facts import Registered, SchemaTag, SchemaUse, TopicSettings, schema_tag
+
+if TYPE_CHECKING:
+    from klamm.client.operation import Operation
+    from klamm.client.reading import Consumed
+    from klamm.kproto.records import Headers
+    from klamm.runtime.steps import Work
+    from klamm.schemas.lookup import Schemas
+
+    Tags = Mapping[SchemaTag, Mapping[bytes, Headers]]
+
+_SETTINGS: Final = ("cleanup.policy", "retention.ms", "message.timestamp.type")
+_START_BYTES: Final = 16
+"""Enough for a schema id and the indexes of a nested Protobuf message."""
+_NOT_FOUND: Final = 404
+
+
+def topic_settings(topic: str) -> Operation[TopicSettings]:
+    described = yield from describe_configs(TOPIC, [topic], keys=_SETTINGS)
+    settings = {row.name: row.value or "" for row in described.get(topic, ())}
+    deletes = "delete" in settings.get("cleanup.policy", "")
+    return TopicSettings(
+        retention_ms=int(settings.get("retention.ms") or -1) if deletes else -1,
+        replaces_timestamps=settings.get("message.timestamp.type") == "LogAppendTime",
+    )
+
+
+def end_offsets(topic: str, partition_count: int) -> Operation[dict[int, int]]:
+    ends = yield from list_offsets([(topic, index) for index in range(partition_count)], LATEST, is_partial=True)
+    return {index: end.offset for (_, index), end in ends.items()}
+
+
+def recent_keys(topic: str, partition_count: int) -> Operation[KeyPlacement]:
+    placement = KeyPlacement(topic, partition_count)
+    yield from read_recent(topic, partition_count, lambda each: placement.add(each.record.key, each.partition_index))
+    return placement
+
+
+def recent_tags(topic: str, partition_count: int) -> Operation[Tags]:
+    tags: defaultdict[SchemaTag, dict[bytes, Headers]] = defaultdict(dict)
+
+    def visit(consumed: Consumed) -> None:
+        record = consumed.record
+        for part, data in ("key", record.key), ("value", record.value):
+            if data is not None and (tag := schema_tag(part, data, record.headers)):
+                naming = tuple((name, value) for name, value in record.headers if name == f"__{part}_schema_id")
+                tags[tag][data[:_START_BYTES]] = naming
+
+    yield from read_recent(topic, partition_count, visit)
+    return dict(tags)
+
+
+def messages_in(schemas: Schemas, topic: str, part: str, tags: Tags) -> Work[set[str]]:
+    """Return the names of the Protobuf messages that the tagged keys or values hold. Raises ValueError."""
+    names = set()
+    for tag, starts in tags.items():
+        for start, headers in starts.items() if tag.part == part else ():
+            form = yield from schemas.of_record(topic, part, start, headers)
+            if form is not None and form.schema.kind == "PROTOBUF":
+                names.add(form.codec.name)
+    return names
+
+
+def has_subject(schemas: Schemas, subject: str) -> Work[bool]:
+    """Raises ValueError. It asks for a list, because a 404 would show as an error in a test's report."""
+    return subject in (yield from schemas.ask(f"/subjects?subjectPrefix={quote(subject, safe='')}"))
+
+
+def registered(schemas: Schemas, topic: str, tag: SchemaTag, use: SchemaUse) -> Work[Registered | None]:
+    """Look up a tag as a consumer of the topic would. Raises ValueError if the registry fails."""
+    try:
+        form = yield from schemas.of_record(topic, tag.part, use.data, use.headers)
+    except ValueError as error:
+        status = getattr(error, "status", None)
+        if status is None:  # such as a Protobuf schema that lacks the message
+            return Registered("", None, "", can_decode=False)
+        if status != _NOT_FOUND:
+            raise
+        return None
+    if form is None:
+        return None
+    schema, subjects, can_decode = form.schema, None, False
+    with suppress(ValueError, ProtocolError):
+        query = f"&subject={quote(schema.context, safe='')}" if schema.context else ""
+        names = yield from schemas.ask(f"/schemas/ids/{schema.id}/subjects?deleted=true{query}")
+        subjects = [name.removeprefix(schema.context) for name in names]
+    with suppress(ValueError):
+        yield from schemas.convert(lambda: form.read(use.data, is_readable=False), len(use.data))
+        can_decode = True
+    fingerprint = yield from schemas.fingerprint(schema.id, schema.context)
+    return Registered(form.codec.name, subjects, fingerprint, can_decode)

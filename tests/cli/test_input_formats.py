@@ -1,0 +1,142 @@
+"""`produce` reads JSON documents, the dumps of kcat, and times in ISO 8601."""
+
+import json
+import random
+
+import pytest
+
+from compat.features.commands.in_process import klamm
+from klamm.cli.commands.json_documents import split_documents
+from klamm.testing import Cluster
+
+KCAT_DUMP = (
+    b'{"topic":"orders","partition":0,"offset":0,"tstype":"create","ts":1799076214013,"broker":1,'
+    b'"headers":["h","1","h",null,"e",""],"key":"a","payload":"{\\"item\\": \\"tea\\"}"}\n'
+    b'{"topic":"orders","partition":0,"offset":1,"tstype":"create","ts":1799076214013,"broker":1,'
+    b'"key":"a","payload":null}\n'
+    b'{"topic":"orders","partition":0,"offset":2,"tstype":"create","ts":1799076214013,"broker":1,'
+    b'"key":"","payload":""}\n'
+    b'{"topic":"orders","partition":1,"offset":0,"tstype":"create","ts":1799076214013,"broker":1,'
+    b'"key":null,"payload":"Gr\xc3\xbc\xc3\x9fe \\"x\\"\\n\\t\\\\/ \xf0\x9f\x98\x80"}\n'
+    b'{"topic":"orders","partition":1,"offset":1,"tstype":"create","ts":1799076214013,"broker":1,'
+    b'"headers":["b","\xff\\u0000a"],"key":"\\u0000\\u0000\\u0000\\u0000\\u0000\\u0002",'
+    b'"payload":"\\u0000\\b\\u001F\x7f\x80\xc3\xfe\xff"}\n'
+)
+"""What `kcat -C -J` 1.7.1 prints for `KCAT_RECORDS`. Bytes that are not UTF-8 are not escaped."""
+KCAT_RECORDS = [
+    (0, b"a", b'{"item": "tea"}', [("h", b"1"), ("h", None), ("e", b"")]),
+    (0, b"a", None, []),
+    (0, b"", b"", []),
+    (1, None, 'Grüße "x"\n\t\\/ 😀'.encode(), []),
+    (1, b"\0\0\0\0\0\2", b"\0\b\x1f\x7f\x80\xc3\xfe\xff", [("b", b"\xff\0a")]),
+]
+
+
+@pytest.fixture(scope="module")
+def running():
+    with Cluster(registry=True) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(running, monkeypatch):
+    monkeypatch.setenv("KLAMM_BOOTSTRAP_SERVER", running.bootstrap_servers)
+    running.reset()
+    running.create_topic("t", config={"retention.ms": -1})
+    return running
+
+
+def values_in(cluster):
+    return [each.value for each in cluster.records("t")]
+
+
+@pytest.mark.parametrize("options", ["", "--documents", "--registry auto"])
+def test_a_dump_of_kcat_keeps_every_byte(cluster, options):
+    cluster.create_topic("two", 2, config={"retention.ms": -1})
+    done = klamm("produce", "two", "--json", "--partitioner", "same", *options.split(), stdin=KCAT_DUMP)
+    assert (done.status, done.err) == (0, "")
+    records = sorted(cluster.records("two"), key=lambda each: (each.partition, each.offset))
+    assert [(each.partition, each.key, each.value, list(each.headers)) for each in records] == KCAT_RECORDS
+    assert {each.timestamp for each in records} == {1799076214013}
+
+
+@pytest.mark.parametrize(
+    ("text", "advice"),
+    [
+        (KCAT_DUMP, "pass --json"),
+        (b'{\n  "a": 1\n}\n', "pass --documents"),
+        (b'\r\n[\r\n  {"a": 1},\r\n  {"a": 2}\r\n]\r\n', "pass --documents"),
+        (b'{"a": 1,\n "b": 2}\n', "pass --documents"),
+        (b'{"a": 1\n{"a": 2}\n', ""),
+        (b"[2026-12-24] started\n[2026-12-24] stopped\n", ""),
+        (b'[{"a": 1}]\n[{"a": 2}]\n', ""),
+        (b"{\n", ""),
+    ],
+)
+def test_by_default_each_line_is_a_value(cluster, text, advice):
+    done = klamm("produce", "t", stdin=text)
+    assert values_in(cluster) == text.splitlines()
+    assert advice in done.err and bool(advice) == bool(done.err)
+
+
+def test_documents_lose_only_their_whitespace(cluster):
+    text = '{\r\n "price": 1.10,\r\n "name": "a ] \\" b"\r\n}{"b": []}\n[\n [1, 2], "é"\n]\n[] 7'
+    assert klamm("produce", "t", "--documents", stdin=text.encode("utf-16")) == (0, "t: 5 records produced\n", "")
+    assert values_in(cluster) == [b'{"price":1.10,"name":"a ] \\" b"}', b'{"b":[]}', b"[1,2]", '"é"'.encode(), b"7"]
+
+
+@pytest.mark.parametrize("indent", [None, 2])
+def test_an_array_of_records(cluster, indent):
+    text = json.dumps([{"key": "a", "value": 1}, {"value": 2}, {"valeu": 3}], indent=indent)
+    assert "pass --documents" in klamm("produce", "t", "--json", stdin=text).err
+    done = klamm("produce", "t", "--json", "--documents", stdin=text)
+    assert done.status == 2 and "document 3: expected" in done.err and "--lines 3-" in done.err
+    assert values_in(cluster) == [b"1", b"2"]
+
+
+def test_documents_do_not_depend_on_the_chunks():
+    chance = random.Random(1)
+    documents = [{"n": number, "text": '"]}\\', "inner": [[], {"a": None}]} for number in range(6)]
+    for _ in range(50):
+        indent = chance.choice([None, 0, 2])
+        text = "\n".join(json.dumps(each, indent=indent) for each in (documents[0], documents[1:5], documents[5]))
+        lines = text.encode().split(b"\n")
+        cuts = sorted({0, len(lines), *chance.choices(range(len(lines)), k=8)})
+        chunks = [lines[start:end] for start, end in zip(cuts, cuts[1:], strict=False)]  # noqa: RUF007
+        assert [json.loads(each) for chunk in split_documents(chunks) for each in chunk] == documents
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [
+        ('1\n{\n "a": 1,\n}\n', "line 4: invalid JSON: Expecting property name"),
+        ("[1\n2]", "line 2: invalid JSON: Expecting ','"),
+        ("[1,\n]", "line 2: invalid JSON: Expecting value"),
+        ('1\n"open\n', "line 2: invalid JSON: Invalid control character"),
+        ('1\n{\n"a":', "line 2: invalid JSON: the input ends before"),
+        ("[\n1", "line 2: invalid JSON: the input ends before"),
+        pytest.param("1\n" + "[" * 100_000, "line 2: invalid JSON: it is nested too deeply", id="deep"),
+    ],
+)
+def test_an_invalid_document_stops_after_the_valid_ones(cluster, text, problem):
+    done = klamm("produce", "t", "--documents", stdin=text)
+    assert done.status == 2 and problem in done.err
+    assert values_in(cluster) == [b"1"]
+
+
+def test_an_error_does_not_wait_for_the_rest_of_the_input():
+    def chunks():
+        yield [b"not JSON"]
+        raise AssertionError("it has read on")
+
+    with pytest.raises(ValueError, match="line 1"):
+        list(split_documents(chunks()))
+
+
+def test_timestamps_in_iso_8601(cluster):
+    times = "2026-12-24T18:00Z", "2026-12-24 19:00:00.000+01:00", "2026-12-24T18:00"
+    klamm("produce", "t", "--json", stdin="".join(json.dumps({"value": 1, "timestamp": each}) + "\n" for each in times))
+    assert [each.timestamp for each in cluster.records("t")] == [1798135200000] * 3
+    for wrong in "1798122410000", "20261224", "tomorrow", "1969-12-31":
+        done = klamm("produce", "t", "--json", stdin=json.dumps({"value": 1, "timestamp": wrong}))
+        assert done.status == 2 and "or a time such as" in done.err

@@ -1,0 +1,205 @@
+"""The check before records are written: when it warns, when it must not, and what it asks the cluster."""
+
+import json
+import time
+
+import pytest
+
+from compat.features.commands.in_process import klamm
+from klamm.cli import lookups
+from klamm.cli.commands import registry_hints
+from klamm.record_tools.write_check import check
+from klamm.schemas.fingerprints import fingerprint_of
+from klamm.testing import Cluster
+from tests.console.running import Console
+
+DAY_MS = 86_400_000
+EVENTS = 'syntax = "proto3"; message Created { int32 id = 1; } message Paid { int32 id = 1; }'
+SEED = {
+    "schemas": [
+        {"subject": "typed-value", "schema": '"string"'},
+        {"subject": "events-value", "type": "PROTOBUF", "schema": EVENTS},
+    ],
+    "topics": {"typed": {"value_schema": "latest", "records": ["hello"]}, "events": 1, "plain": 1, "keyed": 4},
+}
+
+
+@pytest.fixture(scope="module")
+def running():
+    with Cluster(http=True, seed=SEED) as cluster:
+        yield cluster
+
+
+@pytest.fixture(autouse=True)
+def patient(monkeypatch):
+    monkeypatch.setattr(lookups, "_TIMEOUT_S", 30)
+    monkeypatch.setattr(registry_hints, "_TIMEOUT_S", 30)
+
+
+@pytest.fixture
+def cluster(running, monkeypatch):
+    monkeypatch.setenv("KLAMM_BOOTSTRAP_SERVER", running.bootstrap_servers)
+    running.reset()
+    return running
+
+
+def warnings_of(command, stdin=""):
+    done = klamm(*command.split(), stdin=stdin)
+    assert done.status == 0, done.err
+    return done.err
+
+
+def dump(*rows):
+    lines = ({"topic": "old", "partition": 0, "offset": offset, "value": "x"} | row for offset, row in enumerate(rows))
+    return "".join(f"{json.dumps(line)}\n" for line in lines)
+
+
+def keyed(numbers):
+    return "".join(f"user-{number}:x\n" for number in numbers)
+
+
+def ago(days):
+    return int(time.time() * 1000) - days * DAY_MS
+
+
+# -- schemas
+
+
+def test_ids_of_the_same_registry_give_no_warning(cluster):
+    raw, decoded = (klamm("consume", "typed", "--exit", "--json", *more).out for more in ([], ["-r", "auto"]))
+    assert warnings_of("produce plain --json", raw) == warnings_of("produce plain --json -r auto", decoded) == ""
+    dead_letters = klamm("consume", "plain", "--exit", "--json").out.replace('"plain"', '"dead"')
+    assert warnings_of("produce plain --json", dead_letters) == ""  # its records have the same id
+    assert "(subject typed-value), and not a schema of events-value" in warnings_of(
+        "produce events --json", dead_letters
+    )
+
+
+def test_an_id_whose_schema_does_not_fit_the_bytes(cluster):
+    assert "cannot be decoded" in warnings_of("produce typed --json", dump({"value": "\0\0\0\0\1\x7e"}))
+
+
+def test_a_long_key_is_not_a_schema_id(cluster):
+    keys = [(20_000_000).to_bytes(8), (7 << 24).to_bytes(8), (1).to_bytes(8)]
+    assert warnings_of("produce plain --json", dump(*({"key": key.decode()} for key in keys))) == ""
+
+
+def test_ids_that_cannot_be_looked_up(cluster, monkeypatch):
+    raw = klamm("consume", "typed", "--exit", "--json").out.replace('"typed"', '"old"')
+    monkeypatch.setattr(registry_hints, "find_registry", lambda client: None)  # as with Apache Kafka
+    assert "cannot look up" in warnings_of("produce plain --json", raw)
+    assert warnings_of("produce events --json --registry=", raw) == warnings_of("produce typed --json", raw) == ""
+
+
+def test_the_first_protobuf_message_in_a_topic_of_another(cluster):
+    assert warnings_of("produce events -r auto --value-message Paid", '{"id": 1}') == ""
+    said = warnings_of("produce events -r auto", '{"id": 2}\n{"id": 3}')
+    assert said.count("written as Created") == 1 and "are Paid. Choose the message with --value-message" in said
+    assert warnings_of("produce events -r auto", '{"id": 4}') == ""  # now it holds both
+
+
+def test_fingerprints_ignore_only_the_layout():
+    record = '{"type": "record", "name": "A", "fields": [{"name": "b", "type": "B"}]}'
+    reordered = json.dumps(json.loads(record), sort_keys=True, indent=2)
+    assert fingerprint_of("AVRO", [record, "1", "2"]) == fingerprint_of("AVRO", [reordered, "2", "1"])
+    assert fingerprint_of("AVRO", [record, "1"]) != fingerprint_of("AVRO", [record, "2"])
+    commented = EVENTS.replace(" {", "{ // a comment\n").replace("; ", "; /* another */\n")
+    assert fingerprint_of("PROTOBUF", [commented]) == fingerprint_of("PROTOBUF", [EVENTS])
+    assert fingerprint_of("PROTOBUF", ['option a = "//x";']) != fingerprint_of("PROTOBUF", ['option a = "//y";'])
+    assert fingerprint_of("AVRO", ['"string"']) == "9bbcfe3fb643d024"  # existing dumps have it
+
+
+# -- retention
+
+
+@pytest.mark.parametrize(
+    ("config", "timestamp", "expected"),
+    [
+        ({}, ago(10), "10 days old. That is older than its retention.ms of 7 days"),
+        ({}, ago(0) // 1000, "looks like seconds"),
+        ({"message.timestamp.type": "LogAppendTime"}, ago(10), "replaces the timestamps"),
+        ({}, ago(6), ""),
+        ({}, -1, ""),
+        ({"cleanup.policy": "compact"}, ago(10), ""),
+        ({"retention.ms": -1}, ago(10), ""),
+    ],
+    ids=["old", "seconds", "append-time", "young", "none", "compacted", "unlimited"],
+)
+def test_retention(cluster, config, timestamp, expected):
+    cluster.create_topic("t", config=config)
+    said = warnings_of("produce t --json", dump({"key": "a"}, {"key": "b", "timestamp": timestamp}))
+    assert expected in said and bool(expected) == bool(said)
+
+
+# -- keys
+
+
+def test_the_default_partitioner_in_a_topic_of_librdkafka(cluster):
+    warnings_of("produce keyed -K : --partitioner librdkafka", keyed(range(40)))
+    assert warnings_of("produce keyed -K : --partitioner auto", keyed(range(5))) == ""
+    assert warnings_of("produce keyed", "no key") == ""
+    assert "librdkafka fits all of them. Pass --partitioner auto" in warnings_of(
+        "produce keyed -K :", keyed(range(50, 55))
+    )
+    assert "has records in partition" in warnings_of("produce keyed -K :", keyed(range(5)))
+
+
+def test_a_few_keys_that_were_placed_by_hand_give_no_warning_for_others(cluster):
+    warnings_of("produce keyed -K : -p 0", keyed(range(3)))
+    assert warnings_of("produce keyed -K :", keyed(range(10, 40))) == ""
+    assert warnings_of("produce keyed -K :", keyed(range(30, 50))) == ""
+
+
+def test_the_console_warns_only_of_a_key_that_it_places(cluster):
+    warnings_of("produce keyed -K : --partitioner librdkafka", keyed(range(40)))
+    console = Console({"console": cluster.console_url})
+    partitions = {each.key.decode(): each.partition for each in cluster.records("keyed")}
+    for key in "user-0", "user-1", "user-2", "user-3":
+        assert "warnings" not in console.post("records", topic="keyed", key=key, value=None, partition=partitions[key])
+    sent = {key: console.post("records", topic="keyed", key=key, value=None) for key in ("user-0", "user-1", "user-2")}
+    missed = [key for key in sent if sent[key]["partition"] != partitions[key]]
+    assert missed and all(f"'{key}' has records in partition" in sent[key]["warnings"][0] for key in missed)
+
+
+# -- order
+
+
+def test_a_key_from_two_partitions_needs_the_order_of_its_timestamps(cluster):
+    older, newer = ({"key": "a", "partition": index, "timestamp": ago(2 - index)} for index in range(2))
+    assert "partitions 0 and 1 of old" in warnings_of("produce plain --json --partitioner java", dump(newer, older))
+    assert warnings_of("produce plain --json --partitioner java", dump(older, newer)) == ""
+    assert warnings_of("produce keyed --json --partitioner same", dump(newer, older)) == ""
+    assert warnings_of("produce plain --json --partitioner java", dump(newer, older | {"key": "b"})) == ""
+
+
+# -- what the check asks
+
+
+def test_input_without_keys_timestamps_and_ids_needs_no_lookup(cluster, monkeypatch):
+    monkeypatch.setattr(lookups.Lookups, "run", lambda *_: pytest.fail("it has asked the cluster"))
+    assert warnings_of("produce keyed", "a") == warnings_of("produce plain -K :", "a:b") == ""
+    assert warnings_of("produce keyed --json", dump({})) == ""
+
+
+def test_a_tests_produce_is_not_checked(cluster, monkeypatch):
+    monkeypatch.setattr(check.WriteCheck, "__init__", lambda *_: pytest.fail("it has checked"))
+    cluster.produce("keyed", records=[{"key": "a", "value": b"\0\0\0\0\x63\1", "timestamp": ago(10)}])
+
+
+def test_a_user_who_may_only_write_sends_no_denied_request():
+    settings = {
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found": "true",
+    }
+    with Cluster(config=settings, topics={"t": 4}) as cluster:
+        address = f"-b {cluster.bootstrap_servers}"
+        warnings_of(f"produce t -K : --partitioner librdkafka {address}", keyed(range(40)))
+        warnings_of(f"acls create --allow-principal ANONYMOUS --operation write --topic t {address}")
+        denied = []
+        with pytest.MonkeyPatch.context() as patch:
+            for name in "topic_settings", "recent_keys", "recent_tags":
+                patch.setattr(check.lookups, name, lambda *_, name=name: denied.append(name))
+            assert warnings_of(f"produce t -K : {address}", keyed(range(40))) == ""
+            assert warnings_of(f"produce t --json {address}", dump({"timestamp": ago(10)})) == ""
+            assert "without READ" in warnings_of(f"produce t -K : --partitioner java {address}", keyed([1]))
+        assert denied == [] and klamm("consume", "t", "--exit", *address.split()).status == 1
