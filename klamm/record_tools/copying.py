@@ -250,10 +250,11 @@ class Copy:
         keeps_partitions = self._partitioner == SAME
         keeps_timestamps = self._plan.keeps_timestamps
         records = []
+        new = tuple.__new__  # faster than calling the class
         for (_, source_index), record, _ in chosen:
             index = source_index if keeps_partitions else None
             timestamp = record.timestamp if keeps_timestamps else None
-            records.append(NewRecord(index, record.key, record.value, record.headers, timestamp))
+            records.append(new(NewRecord, (index, record.key, record.value, record.headers, timestamp)))
         if not records:
             return []
         yield from self._check_records(chosen, records, now_ms)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 _CHECKED_KEYS: Final = 1000
 """How many keys are hashed. A wrong partitioner or partition count shows long before that."""
-_TRACKED_KEYS: Final = 100_000
+_TRACKED_KEYS: Final = 20_000
 """How many keys' source partitions are remembered. Later keys are only compared with these."""
 _SCHEMA_USES_MAX: Final = 100
 _ID_BYTES: Final = 5
@@ -163,11 +163,11 @@ class InputFacts:
         if self.split_key is not None:
             return
         partitions = self._keys_by_source[topic]
-        find = partitions.setdefault if len(partitions) < _TRACKED_KEYS else partitions.get
-        for key in keys:
-            if key and find(hash(key), partition) != partition:
-                self.split_key = SplitKey(key, topic, (partitions[hash(key)], partition))
-                return
+        if not set(map(partitions.get, map(hash, keys))) <= {None, partition}:  # `map` keeps the loop in C
+            key = next(key for key in keys if key and partitions.get(hash(key), partition) != partition)
+            self.split_key = SplitKey(key, topic, (partitions[hash(key)], partition))
+        elif len(partitions) < _TRACKED_KEYS:
+            partitions.update(dict.fromkeys(map(hash, filter(None, keys)), partition))
 
     def add_origin(self, origin: Origin, key: bytes | None) -> Reversal | None:
         """Add where the next record of a dump comes from. Returns the reversal if its offset goes backwards."""
