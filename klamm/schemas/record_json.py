@@ -75,12 +75,15 @@ class DecodedRecord(NamedTuple):
     value_schema: dict[str, Any] | None
     error: str | None
 
-    def to_json(self, space: str = "", more: Mapping[str, Any] = {}) -> bytes:
-        row = as_json(self.topic, self.partition, self.offset, self.timestamp, None, None, self.headers)
-        for part, content, schema in (("key", self.key, self.key_schema), ("value", self.value, self.value_schema)):
-            row |= {part: as_shown(content) if isinstance(content, bytes) else content, f"{part}_schema": schema}
-        row |= more
-        return json_bytes(write_exact(row | {"error": self.error} if self.error else row, space))
+    def to_json(self, space: str = "") -> bytes:
+        return json_bytes(write_exact(decoded_fields(self), space))
+
+
+def decoded_fields(record: DecodedRecord) -> dict[str, Any]:
+    row = as_json(record.topic, record.partition, record.offset, record.timestamp, None, None, record.headers)
+    for part, content, schema in (("key", record.key, record.key_schema), ("value", record.value, record.value_schema)):
+        row |= {part: as_shown(content) if isinstance(content, bytes) else content, f"{part}_schema": schema}
+    return row | {"error": record.error} if record.error else row
 
 
 def with_plain_json(record: DecodedRecord) -> DecodedRecord:

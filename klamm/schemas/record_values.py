@@ -11,9 +11,17 @@ import re
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.schemas.exact_json import write_exact
+from klamm.schemas.exact_json import json_bytes, write_exact
 from klamm.schemas.lookup import Form, NoSchemaError, Schemas, naming_header
-from klamm.schemas.record_json import PARTS, DecodedRecord, as_base64, as_bytes, from_base64, from_object
+from klamm.schemas.record_json import (
+    PARTS,
+    DecodedRecord,
+    as_base64,
+    as_bytes,
+    decoded_fields,
+    from_base64,
+    from_object,
+)
 from klamm.schemas.values import MismatchError
 from klamm.tuples import NamedTuple
 
@@ -87,12 +95,12 @@ def decode(schemas: Schemas, topic: str, part: str, data: bytes | None, headers:
 
 def dump_line(schemas: Schemas, record: DecodedRecord) -> Work[bytes]:
     """Format a record as a line of a dump, with the fingerprints of its schemas. Raises ValueError."""
-    fingerprints = {}
+    row = decoded_fields(record)
     for part, schema in ("key", record.key_schema), ("value", record.value_schema):
         if schema is not None and "id" in schema:
             context = f":{schema['context']}:" if "context" in schema else ""
-            fingerprints[f"{part}_fingerprint"] = yield from schemas.fingerprint(schema["id"], context)
-    return record.to_json(more=fingerprints)
+            row[f"{part}_fingerprint"] = yield from schemas.fingerprint(schema["id"], context)
+    return json_bytes(write_exact(row))
 
 
 def with_local_ids(finder: SchemaFinder, row: dict[str, Any], parts: Iterable[str]) -> Work[dict[str, Any]]:

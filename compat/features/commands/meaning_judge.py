@@ -21,7 +21,7 @@ from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegis
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
-from confluent_kafka.serialization import SerializationContext
+from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 from compat.features.commands.in_process import klamm
@@ -145,7 +145,7 @@ def _meaning(registry: Any, message: Any, part: str, schema: Schema | None) -> s
     data = getattr(message, part)()
     if schema is None:
         return repr(data)
-    context = SerializationContext(message.topic(), part, message.headers())
+    context = SerializationContext(message.topic(), MessageField(part), message.headers())
     try:
         if schema.schema_type == "AVRO":
             return json.dumps(AvroDeserializer(registry)(data, context), sort_keys=True)
@@ -198,7 +198,7 @@ class Judge:
         for number in range(2 * _KEYS):
             headers: list[Any] = []
             key, value = (
-                self._serialized(case, schema, content, SerializationContext(topic, part, headers))
+                self._serialized(case, schema, content, SerializationContext(topic, MessageField(part), headers))
                 for part, schema, content in (
                     ("key", case.key, {"id": number % _KEYS}),
                     ("value", case.value, case.content(number)),
