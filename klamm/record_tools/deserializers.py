@@ -42,6 +42,8 @@ KEY: Final = "key"
 VALUE: Final = "value"
 """The two parts of a record that have a decoder."""
 ALL_AUTO: Final = ("auto", "auto")
+FROM_FILE: Final = "proto"
+"""The name of the decoder for a part that has one of `Schemas.plain_forms`."""
 _BINARY: Final = (0x00, 0xFF)
 """The first bytes that suggest that a key or value is binary data.
 
@@ -60,7 +62,7 @@ class Decoders(NamedTuple):
     """How a request decodes records.
 
     `schemas` looks up schemas. `names` has the name of the key decoder and of the value decoder, each one of
-    `formats.DECODERS`.
+    `formats.DECODERS` or `FROM_FILE`.
     """
 
     schemas: Schemas
@@ -160,7 +162,7 @@ class ShownRecord:
 
     def is_opaque(self, part: str) -> bool:
         """Return whether no decoder was chosen or found for the key or value, so that it is only shown as hex."""
-        return self._decoders.name_for(part) == "auto" and self.shown(part).kind == "bytes"
+        return self._decoders.name_for(part) in ("auto", FROM_FILE) and self.shown(part).kind == "bytes"
 
     def shown(self, part: str) -> Shown:
         if part not in self._shown:
@@ -173,7 +175,8 @@ class ShownRecord:
             return internal
         if data is None:
             return NULL
-        if len(data) > _LARGE_BYTES or (decoder == "auto" and (data[:1] == b"\0" or self._has_header(part))):
+        may_have_schema = decoder == "auto" and (data[:1] == b"\0" or self._has_header(part))
+        if may_have_schema or decoder == FROM_FILE or len(data) > _LARGE_BYTES:
             raise _PendingError(self._decode(part, data))
         return decode(data, decoder)
 
@@ -225,7 +228,8 @@ class ShownRecord:
 
     def _decode(self, part: str, data: bytes) -> Work[None]:
         schemas, decoder, problem = self._decoders.schemas, self._decoders.name_for(part), None
-        may_be_long = len(data) == _LONG_BYTES and not self._has_header(part)
+        may_be_long = len(data) == _LONG_BYTES and not self._has_header(part) and decoder != FROM_FILE
+        decoder = "auto" if decoder == FROM_FILE else decoder  # `of_record` knows the file's form
         try:
             if decoder == "auto" and (
                 form := (yield from schemas.of_record(self.topic, part, data, self.record.headers))

@@ -7,7 +7,7 @@ the byte 1 and the GUID. For Protobuf, the message indexes follow.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -34,6 +34,8 @@ Headers = Iterable[tuple[str, bytes | None]]
 _Texts = tuple[str, str, tuple[tuple[str, str], ...]]
 """A cache key: a schema's type and text, and the names and texts of all its references."""
 
+NO_ID: Final = -1
+"""The id of a schema that comes from a file, and is in no registry."""
 SMALL_BYTES: Final = 16384
 """The maximum size of a value that is converted on the event loop. Larger values are converted on a worker thread."""
 _QUICK_ITEMS: Final = 1000
@@ -75,7 +77,7 @@ class Schema(NamedTuple):
 
     def form(self, message: str = "") -> Form:
         """Return the `Form` for writing the named Protobuf message, by default the first one. Raises ValueError."""
-        matching = self._messages_named(message)
+        matching = self.messages_named(message)
         if not self.codecs or (message and len(matching) != 1):
             known = ", ".join(codec.name for codec in self.codecs.values())[:500] or "none"
             raise ValueError(f"schema {self.id} has no message {message[:100] or 'to write'}; it has {known}")
@@ -83,7 +85,7 @@ class Schema(NamedTuple):
         prefix = b"\0" + self.id.to_bytes(4, "big") + _encoded_indexes(indexes)
         return Form(self, self.codecs[indexes], prefix)
 
-    def _messages_named(self, name: str) -> list[tuple[int, ...]]:
+    def messages_named(self, name: str) -> list[tuple[int, ...]]:
         """Return the indexes of the messages with this full name, or else of those whose name ends with it.
 
         The single codec of an Avro or JSON schema has no indexes, and matches any name.
@@ -106,7 +108,7 @@ def _encoded_indexes(indexes: tuple[int, ...]) -> bytes:
 class Form(NamedTuple):
     """The wire format of a key or value: `prefix`, followed by the bytes from `codec`.
 
-    The prefix is empty if a header identifies the schema.
+    The prefix is empty if a header identifies the schema, or if nothing does.
     """
 
     schema: Schema
@@ -160,6 +162,8 @@ class Schemas:
         self._found: dict[tuple[int, str], Schema] = {}
         self._fingerprints: dict[tuple[int, str], str] = {}
         self._step_items = 0
+        self.plain_forms: Mapping[str, Form] = {}
+        """For "key" and "value", the form of Protobuf data that has no schema id."""
 
     @property
     def has_registry(self) -> bool:
@@ -168,13 +172,17 @@ class Schemas:
     def fresh(self) -> Schemas:
         """Return a client with an empty response cache. Compiled codecs remain shared."""
         schemas = Schemas(self._registry, self._runtime)
-        schemas._compiled = self._compiled
+        schemas._compiled, schemas.plain_forms = self._compiled, self.plain_forms
         return schemas
 
     def of_record(self, topic: str, part: str, data: bytes | None, headers: Headers = ()) -> Work[Form | None]:
         """Return the `Form` of a record's key or value, or None if it has no known schema id. Raises ValueError."""
         header = naming_header(part, headers)
         start = header or data
+        if part in self.plain_forms and data is not None:
+            has_id = bool(header) or data.startswith(b"\0")  # no Protobuf message begins with a zero byte
+            if not has_id or self._registry is None:
+                return self.plain_forms[part]
         if self._registry is None or data is None or not start:
             return None
         magic = start[0]

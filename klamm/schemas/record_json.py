@@ -227,7 +227,7 @@ def from_object(row: Any) -> NewRecord:
         raise ValueError(f'expected an object with "value", and no other fields than {", ".join(_FIELDS)}')
     for part in PARTS:
         if row.get(f"{part}_schema") not in (None, "none"):
-            raise ValueError(f'"{part}_schema" needs --registry')
+            raise ValueError(f'"{part}_schema" needs --registry, or for Protobuf without a schema id --{part}-proto')
     headers = row.get("headers") or []
     if isinstance(headers, dict):
         headers = [{"name": name, "value": value} for name, value in headers.items()]

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.schemas.exact_json import json_bytes, write_exact
-from klamm.schemas.lookup import Form, NoSchemaError, Schemas, naming_header
+from klamm.schemas.lookup import NO_ID, Form, NoSchemaError, Schemas, naming_header
 from klamm.schemas.record_json import (
     PARTS,
     DecodedRecord,
@@ -80,7 +80,7 @@ def decode(schemas: Schemas, topic: str, part: str, data: bytes | None, headers:
         if isinstance(error, NoSchemaError) and error.status != _NOT_FOUND:
             raise
         return Decoded(data, None, f"the {part} is not decoded: {error}")
-    schema: dict[str, Any] = {"id": form.schema.id}
+    schema: dict[str, Any] = {} if form.schema.id == NO_ID else {"id": form.schema.id}
     if form.schema.context:
         schema["context"] = form.schema.context.strip(":")
     if form.schema.kind == "PROTOBUF":

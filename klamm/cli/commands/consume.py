@@ -12,8 +12,9 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.cli import keep_abbreviations
 from klamm.cli.commands.consume_notices import Notices
-from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_registry, selection_of
+from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_schemas, selection_of
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
     POSITIONS,
@@ -27,6 +28,7 @@ from klamm.cli.commands.parts import (
 )
 from klamm.cli.commands.parts import run as run
 from klamm.cli.commands.produce import separator
+from klamm.cli.commands.proto_options import add_proto_arguments, refuse_unused_options
 from klamm.cli.connecting import report, seconds
 from klamm.cli.record_streams import RecordPrinter
 from klamm.client.blocking import Client
@@ -38,13 +40,13 @@ from klamm.schemas.record_json import to_json
 from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
-    from klamm.cli.commands.registry_client import RegistryClient
+    from klamm.cli.commands.filtering import SchemaSource
     from klamm.record_tools.selection import Selection
 
 _EPILOG: Final = f"""\
 Prints one value per line, and an empty line for null. On a terminal, control characters are escaped. A group resumes
 at its committed offsets, and commits only what was printed or filtered out. It exits on Ctrl-C or a closed pipe.
-With --registry, keys and values with a schema id are printed as JSON.
+With --registry, keys and values with a schema id are printed as JSON. So is Protobuf with --value-proto.
 
 {FILTERS}
 
@@ -57,7 +59,8 @@ examples:
   klamm consume orders --offset -10 --partition 0 --json
   klamm consume orders --offset 15m --format '%p/%o %k=%v\\n'
   klamm consume orders --group shop --from-beginning --max-messages 1
-  klamm consume orders --exit --registry http://127.0.0.1:8081"""
+  klamm consume orders --exit --registry http://127.0.0.1:8081
+  klamm consume orders --exit --value-proto shop.proto --value-message Order"""
 _FIELDS: Final[dict[bytes, Callable[[Consumed], bytes | None]]] = {
     b"%t": lambda one: one.topic.encode(),
     b"%p": lambda one: b"%d" % one.partition_index,
@@ -81,6 +84,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("topics", metavar="TOPIC", nargs="+", help="name of a topic")
     add_command(parser, _consume, "print each record as a line of JSON, with all its parts")
     add_registry_argument(parser, "decode keys and values")
+    add_proto_arguments(parser)
     add_filter_argument(parser)
     start = parser.add_mutually_exclusive_group()
     start.add_argument(
@@ -111,6 +115,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "-f", "--format", type=_format,
         help="%%t topic, %%p partition, %%o offset, %%T timestamp, %%k key, %%v value, %%h headers, \\n, \\t",
     )  # fmt: skip
+    keep_abbreviations(parser, "--key-separator", "--k", "--ke", "--key", "--key-")
+    keep_abbreviations(parser, "--partition", "--p")
 
 
 def _format(text: str) -> list[bytes]:
@@ -127,6 +133,7 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
         raise ValueError("the standard output is closed")
     if args.json and (args.format or args.key_separator):
         raise ValueError("--json excludes --format and --key-separator")
+    refuse_unused_options(args)
     start = args.offset or Position("earliest" if args.exit else "latest")
     if start.kind == "shift" and start.value > 0:
         raise ValueError(f"--offset +{start.value} is after the end: leave out the plus for an offset")
@@ -141,10 +148,10 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
         on_warning=report,
         wall_time_ms=now_ms(),
     )
-    registry = open_registry(args)
-    printer = RecordPrinter(_text(args, registry), args.max_messages, args.idle)
+    source = open_schemas(args)
+    printer = RecordPrinter(_text(args, source), args.max_messages, args.idle)
     notices = Notices(client, args)
-    choice = _Choice(args, registry, notices)
+    choice = _Choice(args, source, notices)
     try:
         with closing(notices):
             status = printer.run(client, consumer, choice.choose)
@@ -162,11 +169,11 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
 class _Choice:
     """Chooses the records to print, with or without a filter, and keeps `notices` informed."""
 
-    def __init__(self, args: argparse.Namespace, registry: RegistryClient | None, notices: Notices) -> None:
+    def __init__(self, args: argparse.Namespace, source: SchemaSource | None, notices: Notices) -> None:
         self._has_group = bool(args.group)
         self._next_review_s = math.inf if args.exit else time.monotonic() + _REVIEW_S
-        self._registry, self._notices = registry, notices
-        self._selection = selection_of(args.filter, registry) if args.filter else None
+        self._source, self._notices = source, notices
+        self._selection = selection_of(args.filter, source) if args.filter else None
 
     def choose(self, records: list[Consumed], limit: int | None) -> list[Consumed]:
         chosen = records[:limit] if self._selection is None else self._matching(self._selection, records, limit)
@@ -186,8 +193,8 @@ class _Choice:
     def _matching(self, selection: Selection, records: list[Consumed], limit: int | None) -> list[Consumed]:
         from klamm.runtime.steps import run_to_completion  # imports asyncio, which a plain `consume` does not need
 
-        if self._registry is not None:  # its cache expires
-            selection.decoders = selection.decoders._replace(schemas=self._registry.schemas)
+        if self._source is not None:  # its cache expires
+            selection.decoders = selection.decoders._replace(schemas=self._source.schemas)
         chosen = run_to_completion(selection.matching(records, limit))
         if selection.has_undecoded and self._has_group:
             raise ValueError(
@@ -197,7 +204,7 @@ class _Choice:
         return chosen
 
 
-def _text(args: argparse.Namespace, registry: RegistryClient | None) -> Callable[[Consumed], bytes]:
+def _text(args: argparse.Namespace, source: SchemaSource | None) -> Callable[[Consumed], bytes]:
     def for_terminal(data: bytes) -> bytes:
         return plain(data.decode(errors="backslashreplace")).encode()
 
@@ -216,7 +223,7 @@ def _text(args: argparse.Namespace, registry: RegistryClient | None) -> Callable
     def json_line(one: Consumed) -> bytes:
         return shown(to_json(one).encode()) + b"\n"
 
-    if registry is None:
+    if source is None:
         if args.json:
             return json_line
         return value_line if parts == _VALUE_LINE and not is_terminal else formatted
@@ -225,7 +232,7 @@ def _text(args: argparse.Namespace, registry: RegistryClient | None) -> Callable
 
     def as_line(one: Consumed) -> bytes:
         (topic, partition), (offset, timestamp, key, value, headers, _), _ = one
-        schemas = registry.schemas
+        schemas = source.schemas
         decoded = run_to_completion(decode_record(schemas, topic, partition, offset, timestamp, key, value, headers))
         return shown(run_to_completion(dump_line(schemas, decoded))) + b"\n"
 
@@ -233,7 +240,7 @@ def _text(args: argparse.Namespace, registry: RegistryClient | None) -> Callable
         texts: dict[str, Any] = {}
         for part in {_DECODED[field] for field in parts if field in _DECODED}:
             data, headers = getattr(one.record, part), one.record.headers
-            content, schema, error = run_to_completion(decode(registry.schemas, one.topic, part, data, headers))
+            content, schema, error = run_to_completion(decode(source.schemas, one.topic, part, data, headers))
             if error is not None:
                 report(f"{one.topic}-{one.partition_index}, offset {one.record.offset}: {error}")
             texts[part] = json_bytes(write_exact(content)) if schema else content

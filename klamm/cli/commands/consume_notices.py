@@ -35,7 +35,7 @@ class Notices:
         self._read_count = 0
         self._empty_since_s: float | None = None
         self._may_say_waiting = sys.stderr.isatty() and not args.exit
-        is_one_value_per_line = not (args.json or args.format or registry_url(args))
+        is_one_value_per_line = not (args.json or args.format or registry_url(args) or args.value_proto)
         self._checks_line_breaks = is_one_value_per_line and not sys.stdout.isatty()  # a terminal gets them escaped
 
     def on_poll(self, records: list[Consumed], printed: list[Consumed]) -> None:

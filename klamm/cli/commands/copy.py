@@ -6,7 +6,8 @@ import argparse
 import json
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_registry, selection_of
+from klamm.cli import keep_abbreviations
+from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_schemas, selection_of
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
     POSITIONS,
@@ -21,6 +22,7 @@ from klamm.cli.commands.parts import (
 )
 from klamm.cli.commands.parts import run as run
 from klamm.cli.commands.produce import PARTITIONER_HELP
+from klamm.cli.commands.proto_options import add_proto_arguments, has_proto_files, refuse_unused_options
 from klamm.cli.connecting import report
 from klamm.cli.progress import progress_bar
 from klamm.cli.record_streams import StopSignals
@@ -62,6 +64,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_command(parser, _copy)
     add_filter_argument(parser)
     add_registry_argument(parser, "decode records for the filter")
+    add_proto_arguments(parser)
     add("-o", "--offset", type=position, default="start", metavar="POSITION", help=f"where to begin:\n{POSITIONS}")
     add("--before", type=position, default="end", metavar="POSITION", help="where to stop (default: end)")
     add(
@@ -77,6 +80,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--keep-timestamps", action="store_true", help="keep the timestamps, although retention may then delete sooner")
     add("-z", "--compression", choices=NAMES, default="none", help="the codec (default: none)")
     add("--dry-run", action="store_true", help="show what would be sent")
+    keep_abbreviations(parser, "--keep-timestamps", "--k", "--ke")
 
 
 def _source_offsets(text: str) -> dict[int, NumberSet]:
@@ -93,6 +97,9 @@ def _copy(client: Client, args: argparse.Namespace) -> int:
 
     if any(each.kind == "shift" and each.value > 0 for each in (args.offset, args.before)):
         raise ValueError("a position with a plus is after the end: leave out the plus for an offset")
+    refuse_unused_options(args)
+    if has_proto_files(args) and not (args.filter or args.dry_run):
+        raise ValueError("a copy keeps the bytes, so it needs a .proto file only for --filter or --dry-run")
     plan = CopyPlan(
         args.source,
         args.target,
@@ -106,7 +113,7 @@ def _copy(client: Client, args: argparse.Namespace) -> int:
         is_dry_run=args.dry_run,
         source_offsets=args.source_offsets,
     )
-    selection = selection_of(args.filter, open_registry(args) if args.filter or args.dry_run else None)
+    selection = selection_of(args.filter, open_schemas(args) if args.filter or args.dry_run else None)
     copy = Copy(plan, selection, run_operation)
     copy.on_warning = report
     run_to_completion(copy.begin(now_ms()))

@@ -1,17 +1,19 @@
-"""The option `--filter` of `klamm consume` and `klamm copy`."""
+"""The option `--filter` of `klamm consume` and `klamm copy`, and the schemas with which they decode records."""
 
 from __future__ import annotations
 
 import argparse
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from klamm.cli import StoreLast
 from klamm.cli.commands.parts import registry_url
+from klamm.cli.commands.proto_options import plain_forms
 from klamm.cli.connecting import report
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.cli.commands.registry_client import RegistryClient
     from klamm.record_tools.selection import Selection
+    from klamm.schemas.lookup import Schemas
 
 FILTERS: Final = """\
 A filter has terms that must all match, such as: ann "a phrase" key=42 key:4 value.customer.id=7 value.total>100
@@ -24,21 +26,36 @@ def add_filter_argument(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--filter", action=StoreLast, default="", help="only the records that match, as in the console")
 
 
-def open_registry(args: argparse.Namespace) -> RegistryClient | None:
-    url = registry_url(args)
-    if not url:
+class SchemaSource(Protocol):
+    @property
+    def schemas(self) -> Schemas:
+        """The lookup for the next records. A registry's cache expires, so do not keep this."""
+
+
+class _OnlyFiles(NamedTuple):
+    schemas: Schemas
+
+
+def open_schemas(args: argparse.Namespace) -> SchemaSource | None:
+    """Return the registry and the .proto files that the options name, or None if there are neither."""
+    url, forms = registry_url(args), plain_forms(args)
+    if not url and not forms:
         return None
     from klamm.cli.commands.registry_choice import connect_registry
+    from klamm.schemas.lookup import Schemas
 
-    return connect_registry(url, args)
+    source = connect_registry(url, args) if url else _OnlyFiles(Schemas(None))
+    source.schemas.plain_forms = forms
+    return source
 
 
-def selection_of(text: str, registry: RegistryClient | None) -> Selection:
+def selection_of(text: str, source: SchemaSource | None) -> Selection:
     """Parse a filter. A command without one does not need these imports."""
-    from klamm.record_tools.deserializers import Decoders
+    from klamm.record_tools.deserializers import FROM_FILE, Decoders
     from klamm.record_tools.filter_compiler import parse_filter
     from klamm.record_tools.selection import Selection
     from klamm.schemas.lookup import Schemas
 
-    decoders = Decoders(Schemas(None) if registry is None else registry.schemas)
-    return Selection(parse_filter(text), decoders, on_warning=report)
+    schemas = Schemas(None) if source is None else source.schemas
+    for_key, for_value = (FROM_FILE if part in schemas.plain_forms else "auto" for part in ("key", "value"))
+    return Selection(parse_filter(text), Decoders(schemas, (for_key, for_value)), on_warning=report)

@@ -112,7 +112,7 @@ class InputWarnings:
         self._checks_schema = False
 
     def _find_registry(self) -> TargetRegistry:
-        if self._schemas is not None:
+        if self._schemas is not None and self._schemas.registry is not None:
             return TargetRegistry(self._schemas.registry.schemas)
         return brokers_registry(self._client, self._args)
 
@@ -120,7 +120,7 @@ class InputWarnings:
 def _is_replaced(args: argparse.Namespace, part: str) -> bool:
     """Return whether an option gives the keys or values another schema than they have in the input."""
     is_fixed = part == "key" and args.key is not None
-    return is_fixed or bool(getattr(args, f"{part}_schema") or getattr(args, f"{part}_message"))
+    return is_fixed or any(getattr(args, f"{part}_{option}") for option in ("schema", "message", "proto"))
 
 
 def _begins_document(first: bytes, second: bytes) -> bool:

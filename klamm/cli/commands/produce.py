@@ -20,7 +20,6 @@ from klamm.cli.commands.json_documents import split_documents
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
     add_command,
-    add_include_argument,
     add_registry_argument,
     amount,
     not_empty,
@@ -28,6 +27,7 @@ from klamm.cli.commands.parts import (
     registry_url,
 )
 from klamm.cli.commands.parts import run as run
+from klamm.cli.commands.proto_options import add_proto_arguments, has_proto_files
 from klamm.cli.connecting import report, run_reporting
 from klamm.cli.progress import file_size, progress_bar
 from klamm.cli.record_streams import LineProducer, input_chunks, split_lines
@@ -70,6 +70,7 @@ examples:
   klamm produce orders --documents < orders.json
   echo '{{"key": "a", "value": null}}' | klamm produce orders --json
   echo '{{"id": 7}}' | klamm produce orders --registry http://127.0.0.1:8081 --value-schema order.avsc
+  echo '{{"id": 7}}' | klamm produce orders --value-proto shop.proto --value-message Order
   klamm consume orders --exit --json | klamm produce copy --json -b other:9092 --partitioner same"""
 PARTITIONER_HELP: Final = (
     "how keys choose partitions: as a client library does by default,\n"
@@ -113,12 +114,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-z", "--compression", choices=NAMES, default="none", help="the codec (default: none)")
     parser.add_argument("--acks", choices=("all", "-1", "1"), default="all", help="1 waits only for the leader")
     add_registry_argument(parser, "encode keys and values")
-    add_include_argument(parser)
     for part in PARTS:
         parser.add_argument(f"--{part}-schema", type=not_empty, metavar="SCHEMA", help=f"the schema of the {part}s")
-        parser.add_argument(
-            f"--{part}-message", type=not_empty, metavar="NAME", help="their Protobuf message (default: the first)"
-        )
+    add_proto_arguments(parser, "a registered schema's first, or the file's only one")
 
 
 def separator(text: str) -> bytes:
@@ -273,14 +271,21 @@ def _input(progress: Callable[[int], None] | None) -> Iterator[bytes]:
 
 
 def _schema_input(args: argparse.Namespace) -> SchemaInput | None:
-    """Connect to the registry if one is named. Raises ValueError for invalid options."""
-    if url := registry_url(args):
+    """Connect to the registry and load the .proto files, if the options name any. Raises ValueError."""
+    url = registry_url(args)
+    for part in PARTS:
+        schema, proto, message = (getattr(args, f"{part}_{option}") for option in ("schema", "proto", "message"))
+        if schema and proto:
+            raise ValueError(f"--{part}-schema and --{part}-proto exclude each other")
+        if not url and (schema or (message and not proto)):
+            advice = f"; for Protobuf without a schema id, pass --{part}-proto"
+            raise ValueError(f"--{part}-{'schema' if schema else 'message'} requires --registry{advice}")
+    if url or has_proto_files(args):
         from klamm.cli.commands.schema_input import SchemaInput
 
         return SchemaInput(url, args)
-    for option in ("key_schema", "key_message", "value_schema", "value_message", "proto_path"):
-        if getattr(args, option) is not None:
-            raise ValueError(f"--{option.replace('_', '-')} requires --registry")
+    if args.proto_path:
+        raise ValueError("--proto-path requires --registry, --key-proto or --value-proto")
     return None
 
 

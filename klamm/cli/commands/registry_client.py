@@ -11,7 +11,6 @@ from klamm.cli.http_access import Url, basic, kafka_authorization, parse_url, se
 from klamm.http.message import Request, Response
 from klamm.kproto.errors import ProtocolError
 from klamm.runtime.steps import run_to_completion
-from klamm.schemas.files.registering import subject_path as subject_path
 from klamm.schemas.files.registering import without_schema_text
 from klamm.schemas.lookup import NoSchemaError, Schemas
 

@@ -1,4 +1,4 @@
-"""Chooses the schemas for `klamm produce --registry`, and encodes the keys and values of the input lines."""
+"""Chooses the schemas for `klamm produce`, and encodes the keys and values of the input lines."""
 
 from __future__ import annotations
 
@@ -6,55 +6,66 @@ import argparse
 import os
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.cli.commands.proto_options import plain_forms
 from klamm.cli.commands.registry_choice import connect_registry
-from klamm.cli.commands.registry_client import subject_path
 from klamm.cli.commands.schema_files import SchemaFiles
 from klamm.cli.connecting import report
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.exported_records import from_export, read_record_line
+from klamm.schemas.files.registering import register
 from klamm.schemas.fingerprints import SchemaFinder
-from klamm.schemas.lookup import Form, NoSchemaError, Schema
+from klamm.schemas.lookup import NO_ID, Form, NoSchemaError, Schema, Schemas
 from klamm.schemas.record_json import PARTS, SCHEMA_TYPES, as_shown, read_json_line
 from klamm.schemas.record_values import choice_in, encode, find_form, parse_choice, with_local_ids
 
 if TYPE_CHECKING:
+    from klamm.cli.commands.registry_client import RegistryClient
     from klamm.client.producing import NewRecord
 
 _NOT_FOUND: Final = 404
 
 
 class SchemaInput:
-    """Encodes input lines with the registry's schemas.
+    """Encodes input lines with the schemas of the registry at `url`, unless that is empty, and of .proto files.
 
     The constructor registers the schema files that the command-line options name. It raises ValueError, OSError or
     ProtocolError if that fails.
     """
 
     def __init__(self, url: str, args: argparse.Namespace) -> None:
-        self.registry, self._args = connect_registry(url, args), args
-        self._files = SchemaFiles(self.registry, args, registers_imports=True)
-        self._chosen: dict[str, Form | None] = {}
+        self.registry, self._args = connect_registry(url, args) if url else None, args
+        self._without_registry = Schemas(None)
+        self._chosen: dict[str, Form | None] = dict(plain_forms(args))
         """The schemas that command-line options have selected, under the keys "key" and "value"."""
         self._latest: dict[str, Form | None] = {}
         """The latest key and value schemas of the topic. They are used if no option selects a schema."""
-        for part in PARTS:
-            text, message = getattr(args, f"{part}_schema"), getattr(args, f"{part}_message") or ""
-            try:
-                if text or message:
-                    self._chosen[part] = self._form(part, text or "latest", message)
-                elif (latest := self._latest_of(part)) is not None:
-                    self._latest[part] = latest
-            except ValueError as error:
-                raise ValueError(f"--{part}-schema {text or 'latest'}: {error}") from None
+        if self.registry is not None:
+            self._choose_registered(self.registry)
         self._forms = self._latest | self._chosen
         self._missing_messages: set[str] = set()
         self._plain_parts: set[str] = set()
-        self._finder = SchemaFinder(self.registry.schemas, args.topic)
+        self._finder = SchemaFinder(self._schemas, args.topic)
         self.default_messages: dict[str, str] = {}
         """For "key" and "value", the Protobuf message that has been written only because it is the first of several."""
         self._fixed: dict[str, Any] = {}
         if args.key is not None:
             self._fixed = self._fields("key", args.key, "--key")
+
+    @property
+    def _schemas(self) -> Schemas:
+        return self._without_registry if self.registry is None else self.registry.schemas
+
+    def _choose_registered(self, registry: RegistryClient) -> None:
+        files = SchemaFiles(registry, self._args, registers_imports=True)
+        for part in [part for part in PARTS if part not in self._chosen]:
+            text, message = getattr(self._args, f"{part}_schema"), getattr(self._args, f"{part}_message") or ""
+            try:
+                if text or message:
+                    self._chosen[part] = self._form(files, part, text or "latest", message)
+                elif (latest := self._latest_of(files, part)) is not None:
+                    self._latest[part] = latest
+            except ValueError as error:
+                raise ValueError(f"--{part}-schema {text or 'latest'}: {error}") from None
 
     def from_json(self, line: bytes) -> NewRecord:
         """Encode a line of --json input as a record. Raises ValueError."""
@@ -63,7 +74,7 @@ class SchemaInput:
         if not isinstance(row, dict):
             return self._encode(row, {})
         row = {name: value for name, value in row.items() if not (self._fixed and name == "key_schema")} | self._fixed
-        if "key_fingerprint" in row or "value_fingerprint" in row:
+        if self.registry is not None and ("key_fingerprint" in row or "value_fingerprint" in row):
             parts = [part for part in PARTS if part not in self._chosen and part not in self._fixed]
             row = run_to_completion(with_local_ids(self._finder, row, parts))
         if self._args.tombstone and row.get("value") == "" and not row.get("value_schema"):
@@ -116,7 +127,8 @@ class SchemaInput:
         if form is None or form.schema.kind != "PROTOBUF" or not message or getattr(self._args, f"{part}_message"):
             return form
         try:
-            return form.schema.form(message)
+            of_line = form.schema.form(message)
+            return form if form.schema.id == NO_ID else of_line
         except ValueError as error:
             if message not in self._missing_messages:
                 self._missing_messages.add(message)
@@ -151,7 +163,7 @@ class SchemaInput:
             raise ValueError(f"the registry has no subject {subject}: pass --value-schema with a file, or with none")
 
     def _encode(self, row: Any, forms: dict[str, Form | None]) -> NewRecord:
-        record = run_to_completion(encode(self.registry.schemas, self._args.topic, row, forms))
+        record = run_to_completion(encode(self._schemas, self._args.topic, row, forms))
         for part, form in forms.items():
             if form is not None and len(form.schema.codecs) > 1 and part not in self.default_messages:
                 self._note_default_message(row, part, form)
@@ -162,23 +174,23 @@ class SchemaInput:
         if row.get(part) is not None and not is_named:
             self.default_messages[part] = form.codec.name
 
-    def _latest_of(self, part: str) -> Form | None:
+    def _latest_of(self, files: SchemaFiles, part: str) -> Form | None:
         try:
-            return self._form(part, "latest", "")
+            return self._form(files, part, "latest", "")
         except NoSchemaError as error:
             if error.status != _NOT_FOUND:
                 raise
             return None
 
-    def _form(self, part: str, text: str, message: str) -> Form | None:
+    def _form(self, files: SchemaFiles, part: str, text: str, message: str) -> Form | None:
         choice, topic = parse_choice(text), self._args.topic
         if not text.startswith("subject:") and (kind := SCHEMA_TYPES.get(os.path.splitext(text)[1].lower())):
-            content = self._files.body(kind, text)
+            content = files.body(kind, text)
             if message and kind == "PROTOBUF":  # check the message name before registering anything
-                Schema(0, kind, "", run_to_completion(self.registry.schemas.codecs_of(content))).form(message)
-            choice = {"id": self.registry.ask(subject_path(f"{topic}-{part}") + "/versions", content)["id"]}
+                Schema(0, kind, "", run_to_completion(self._schemas.codecs_of(content))).form(message)
+            choice = {"id": run_to_completion(register(self._schemas, f"{topic}-{part}", content))["id"]}
         if choice is None:
             if message:
                 raise ValueError(f"--{part}-message needs a schema")
             return None
-        return run_to_completion(find_form(self.registry.schemas.fresh(), topic, part, choice | {"message": message}))
+        return run_to_completion(find_form(self._schemas.fresh(), topic, part, choice | {"message": message}))

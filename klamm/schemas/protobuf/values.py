@@ -73,23 +73,23 @@ class ProtobufCodec:
     """The `Codec` for one Protobuf message."""
 
     def __init__(self, descriptor: Descriptor) -> None:
-        self._descriptor, self.name = descriptor, descriptor.full_name
+        self.descriptor, self.name = descriptor, descriptor.full_name
 
     def read(self, data: bytes, *, is_readable: bool) -> Any:
         try:
-            return _shown(_parsed(self._descriptor, data), is_readable)
+            return _shown(_parsed(self.descriptor, data), is_readable)
         except Error as error:
             raise ValueError(f"the data does not match its Protobuf schema: {error}") from None
 
     def write(self, value: Any, *, is_standard: bool = False) -> bytes:
-        return _serialized(self._descriptor, value)
+        return _serialized(self.descriptor, value)
 
     def write_passed(self, value: Any) -> tuple[bytes, str]:
         return with_native_bytes(self.write, value), ""
 
     def matches(self, data: bytes, wanted: Any) -> bool:
         try:
-            message = _parsed(self._descriptor, data)
+            message = _parsed(self.descriptor, data)
             return with_native_bytes(lambda form: _matches(message, form), wanted)
         except Error as error:
             raise ValueError(f"the data does not match its Protobuf schema: {error}") from None
@@ -98,7 +98,7 @@ class ProtobufCodec:
         self.matches(b"", wanted)  # an empty message has every field, with its default
 
     def example(self) -> Any:
-        return _example(self._descriptor, ())
+        return _example(self.descriptor, ())
 
 
 def _is_repeated(field: Any) -> bool:
