@@ -14,7 +14,7 @@ from fnmatch import fnmatchcase
 from operator import ne
 from typing import Final
 
-from klamm.kproto.request import TopicPartition
+from klamm.client.completeness import partition_names as partition_names
 
 _SIMILARITY: Final = 0.8
 _DEAD_LETTERS: Final = "dlq"
@@ -90,12 +90,6 @@ def suggestion(name: str, known: Iterable[str]) -> str:
     """Return the end of an error message, such as "; did you mean orders?", or "" if no known name is similar."""
     similar = similar_name(name, known)
     return "" if similar is None else f"; did you mean {similar}?"
-
-
-def partition_names(partitions: Iterable[TopicPartition]) -> str:
-    """Format partitions for a message, such as "orders-0, orders-1"."""
-    names = [f"{topic}-{index}" for topic, index in sorted(partitions)]
-    return ", ".join(names[:10]) + (f" and {len(names) - 10} more" if len(names) > 10 else "")
 
 
 def _letters(name: str) -> str:

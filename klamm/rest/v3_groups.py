@@ -12,7 +12,6 @@ from klamm.client.groups import (
     describe_group,
     group_lag,
     list_groups,
-    missing_groups_warning,
 )
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -71,9 +70,7 @@ def _lags(call: RestCall, group: Group) -> Work[list[Lag]]:
 
 def groups(call: RestCall) -> Work[Json]:
     links, rows = Links(call), []
-    if warning := (yield from call.cluster.run(missing_groups_warning())):
-        call.warn(warning)
-    for listed in (yield from call.cluster.run(list_groups())):
+    for listed in (yield from call.cluster.warning_to(call.warn).run(list_groups())):
         if listed.type not in _TYPES:
             continue
         try:

@@ -7,7 +7,7 @@ another broker.
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from contextlib import closing
 from copy import copy
 from functools import partial
@@ -18,11 +18,13 @@ from klamm.client.operation import (
     Backoff,
     FindCoordinator,
     FindLeaders,
+    Incomplete,
     Offload,
     ReadClock,
     Send,
     TopicLeaders,
     Unobserved,
+    WantsWarnings,
 )
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.kproto import apis, errors
@@ -87,6 +89,7 @@ class ClusterClient:
         self._user: Request | None = None
         self._retries_ms: float = _RETRIES_MS
         self._avoided = avoided
+        self._on_warning: Callable[[str], object] | None = None
 
     def for_user(self, request: Request) -> Self:
         """Return a client that shares these connections but acts as the user who sent `request`.
@@ -101,6 +104,12 @@ class ClusterClient:
         """Return a client that shares these connections, but whose operations retry for `time_ms`."""
         client = copy(self)
         client._retries_ms = time_ms
+        return client
+
+    def warning_to(self, on_warning: Callable[[str], object]) -> Self:
+        """Return a client that shares these connections, and tells `on_warning` what its results leave out."""
+        client = copy(self)
+        client._on_warning = on_warning
         return client
 
     def with_own_connections(self) -> Self:
@@ -173,8 +182,14 @@ class ClusterClient:
                 return self.broker.clock.monotonic_ms()
             case Unobserved(operation):
                 with closing(self.with_own_connections()) as client:
-                    client._client_id = LOOKUP_CLIENT_ID
+                    client._client_id, client._on_warning = LOOKUP_CLIENT_ID, None
                     return (yield from client.run(operation))
+            case Incomplete(warning):
+                if self._on_warning is not None:
+                    self._on_warning(warning)
+                return None
+            case WantsWarnings():
+                return self._on_warning is not None
             case Offload(function):
                 return (yield self.broker.runtime.in_thread(function, self._client_id.removeprefix("klamm-")))
         offsets = topics.get(GROUP_METADATA_TOPIC)  # the remaining case is FindCoordinators

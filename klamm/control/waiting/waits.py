@@ -310,7 +310,7 @@ def _stable(
     if described.state != "Stable" or free:
         what = "its partitions" if described.state != "Stable" else partition_names(free)
         raise NotYet(f"group {group_id} has not assigned {what}", state)
-    committed = yield from context.run(groups.committed_offsets(group_id, described.type))
+    committed = yield from context.run(groups.committed_offsets(group_id, described.type, held_partitions))
     ranges = yield from context.run(offsets.log_ranges(committed.keys() & held_partitions))
     placed = {
         partition_key
@@ -476,7 +476,7 @@ async def _check_lag(
 def _partitions_in_use(context: NodeContext, group_id: str) -> Work[set[TopicPartition]]:
     """Return the partitions in which a group has offsets, or to which its members subscribe."""
     kind = yield from _group_type(context, group_id)
-    committed = yield from context.run(groups.committed_offsets(group_id, kind))
+    committed = yield from context.run(groups.committed_partitions(group_id, kind))
     return {*committed, *(yield from _subscribed(context, group_id))}
 
 
@@ -486,7 +486,7 @@ def group_lags(
     """Return the group's lag in each partition. Run it on the group's coordinator. For `limit`, see `lags_of`."""
     kind = yield from _group_type(context, group_id)
     # Read the offsets before the log ends: a consumer that writes to its own input topic does so before it commits.
-    committed = yield from context.run(groups.committed_offsets(group_id, kind))
+    committed = yield from context.run(groups.committed_offsets(group_id, kind, partitions))
     finished = {}
     if kind == groups.SHARE:  # its members also acknowledge records beyond the start offset
         for partition in sorted(partitions & committed.keys()):
