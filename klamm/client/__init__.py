@@ -3,7 +3,7 @@
 Each client action is implemented once, as an operation: a generator that does no I/O, returns plain values and raises
 KafkaError. The modules are named after their subjects, such as `topics.py`, `producing.py` and `groups.py`. Begin with
 `operation.py`, which defines what operations yield, and `routing.py`, which retries when a leader or coordinator has
-moved.
+moved. A result is complete, or the operation says what it leaves out (`completeness.py`).
 
 A driver runs operations and does their I/O. `blocking.py` is the driver for programs without an event loop:
 
@@ -23,6 +23,8 @@ generator with the result, or throw a KafkaError into it:
     Backoff             False if `pause_ms` returns None; otherwise clear cached lookups, pause, and resume with True
     ReadClock           a monotonic time in milliseconds
     Unobserved          the operation's result, or KafkaError
+    Incomplete          None; show the warning to the user, if there is one
+    WantsWarnings       whether the driver shows such warnings
     Offload             the function's result or exception; an event loop should call it in a thread
 
 A driver inside a node answers the three lookups from its metadata image. Replication and Raft do not use operations:

@@ -7,7 +7,7 @@ command every few seconds.
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVar
 
@@ -19,12 +19,14 @@ from klamm.client.operation import (
     FindCoordinator,
     FindCoordinators,
     FindLeaders,
+    Incomplete,
     Offload,
     Operation,
     ReadClock,
     Send,
     TopicLeaders,
     Unobserved,
+    WantsWarnings,
     check,
 )
 from klamm.client.wire_client import WireClient
@@ -46,6 +48,8 @@ R = TypeVar("R")
 
 _TIMEOUT_MIN_S: Final = 0.1
 """The minimum socket timeout. A socket with a timeout of 0 would not wait at all."""
+_PATIENCE_S: Final = 2.0
+"""How long a bootstrap server may take to respond before the next one is tried. A frozen broker still accepts TCP."""
 _LOOKUP_AGE_S: Final = 5.0
 """How long partition leaders are cached. After that, a new lookup discovers added partitions."""
 _FIND_ONE_KEY: Final = 3
@@ -119,6 +123,11 @@ class Client:
         By default, the bootstrap server is assumed to be that broker. Set this if the bootstrap server may be a
         different broker, which is fenced and therefore not listed.
         """
+        self.on_warning: Callable[[str], object] | None = None
+        """Called with each distinct warning: what a result leaves out, or that a request is retried after a timeout."""
+        self._warnings: set[str] = set()
+        self._timeout_message = ""
+        """The error of the last requests, if one of them has timed out."""
         self._any_connection()
 
     def __enter__(self) -> Self:
@@ -176,12 +185,28 @@ class Client:
                     return client.run(effect.operation)
             case Offload():
                 return effect.function()
+            case Incomplete():
+                self._warn(effect.warning)
+                return None
+            case WantsWarnings():
+                return self.on_warning is not None
         assert isinstance(effect, Backoff)
-        pause_ms = effect.pause_ms(self._clock.monotonic() * 1000, self.retry_s * 1000)
-        if pause_ms is not None:
-            self._forget()
-            self._clock.sleep(pause_ms / 1000)
-        return pause_ms is not None
+        return self._pause(effect)
+
+    def _pause(self, backoff: Backoff) -> bool:
+        pause_ms = backoff.pause_ms(self._clock.monotonic() * 1000, self.retry_s * 1000)
+        if pause_ms is None:
+            return False
+        if self._timeout_message:  # the user's timeout is over, but another broker may take over
+            self._warn(f"{self._timeout_message}; trying again")
+        self._forget()
+        self._clock.sleep(pause_ms / 1000)
+        return True
+
+    def _warn(self, warning: str) -> None:
+        if self.on_warning is not None and warning not in self._warnings:
+            self._warnings.add(warning)
+            self.on_warning(warning)
 
     # -- lookups
 
@@ -263,6 +288,7 @@ class Client:
         """Send all requests, then read all responses. A failed request's result is a KafkaError."""
         results: list[Any] = [None] * len(sends)
         connections, sent = {}, []
+        self._timeout_message = ""
         try:
             for number, send in enumerate(sends):  # connect first, because that may need a Metadata request
                 try:
@@ -296,7 +322,13 @@ class Client:
         if address in self._connections:
             self._connections.pop(address).close()
         code = errors.REQUEST_TIMED_OUT if isinstance(error, TimeoutError) else errors.NETWORK_EXCEPTION
-        return ConnectionFailed(code, f"the connection to {address} failed: {failure_text(error)}")
+        return self._connection_failed(code, f"the connection to {address} failed", error)
+
+    def _connection_failed(self, code: int, what: str, cause: Exception) -> ConnectionFailed:
+        message = f"{what}: {failure_text(cause)}"
+        if isinstance(cause, TimeoutError):
+            self._timeout_message = message
+        return ConnectionFailed(code, message)
 
     # -- connections
 
@@ -314,22 +346,29 @@ class Client:
             return self._any_connection()
         address = self._brokers[destination]
         try:
-            return address, self._connect(address)
+            return address, self._connect(address, self._timeout_s)
         except (OSError, ProtocolError, KafkaError) as error:
-            message = f"broker {destination} cannot be reached at {address}: {failure_text(error)}"
-            raise ConnectionFailed(errors.BROKER_NOT_AVAILABLE, message) from None
+            what = f"broker {destination} cannot be reached at {address}"
+            raise self._connection_failed(errors.BROKER_NOT_AVAILABLE, what, error) from None
 
     def _any_connection(self) -> tuple[str, WireClient]:
         """Return a connection to the last used broker.
 
-        If that fails, connect to the first other broker that responds.
+        If that fails, connect to the first other broker that responds. One that is slow to respond gets the whole
+        timeout only after the others have failed.
         """
         failures: dict[str, Exception] = {}
-        for address in dict.fromkeys(filter(None, [self.server, *self._servers, *self._brokers.values()])):
+        waiting = list(dict.fromkeys(filter(None, [self.server, *self._servers, *self._brokers.values()])))
+        while waiting:
+            address = waiting.pop(0)
+            is_hurried = bool(waiting) and address not in failures
+            patience_s = min(_PATIENCE_S, self._timeout_s / 4) if is_hurried else self._timeout_s
             try:
-                connection = self._connect(address)
+                connection = self._connect(address, patience_s)
             except (OSError, ProtocolError, KafkaError) as error:
                 failures[address] = error
+                if is_hurried and isinstance(error, TimeoutError):
+                    waiting.append(address)
             else:
                 self.server = address
                 return address, connection
@@ -340,14 +379,16 @@ class Client:
         ]
         raise (Refused if any(map(_is_refusal, failures.values())) else Unreachable)("; ".join(reasons), is_final)
 
-    def _connect(self, address: str) -> WireClient:
+    def _connect(self, address: str, patience_s: float) -> WireClient:
+        """Return a connection. A new one fails unless the broker's first response arrives within `patience_s`."""
         if address in self._connections:
             if not self._connections[address].is_closed_by_peer():  # closed after a restart or an idle timeout
                 return self._connections[address]
             self._connections.pop(address).close()
-        connection = WireClient(address, self._timeout_s, self._client_id, self._tls)
+        connection = WireClient(address, patience_s, self._client_id, self._tls)
         try:
             connection.versions()
+            connection.set_timeout(self._timeout_s)
             if self._login is not None:
                 connection.authenticate(self._login)
         except BaseException:

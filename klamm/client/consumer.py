@@ -9,10 +9,11 @@ import struct
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, Final
 
+from klamm.client.completeness import partition_names
 from klamm.client.groups import CONSUMER, assigned_partitions, commit_offsets, committed_offsets
 from klamm.client.offsets import EARLIEST, LATEST, Position, find_positions
 from klamm.client.open_transactions import find_stable_ends
-from klamm.client.operation import Backoff, FindLeaders, Operation
+from klamm.client.operation import Backoff, FindLeaders, Incomplete, Operation
 from klamm.client.positions import locate
 from klamm.client.reading import BULK_STEP, Consumed, Reader
 from klamm.client.routing import by_topic, partitions_of, send_to_coordinator
@@ -112,7 +113,12 @@ class Consumer:
             self._processed = dict(self._reader.positions)
 
     def close(self) -> Operation[None]:
-        """Commit and leave the group, so that the other members get the partitions immediately."""
+        """Commit and leave the group, so that the other members get the partitions immediately.
+
+        Warns of the partitions that cannot be read, because the caller may have taken them for idle.
+        """
+        if self._reader is not None:
+            yield from self._reader.warn_of_failures()
         if self._group_id is not None and self._member_id:
             yield from self._as_member(self._commit())
             request = LeaveGroupRequest(group_id=self._group_id, member_id=self._member_id)
@@ -128,9 +134,9 @@ class Consumer:
         if self._group_id is not None:
             self._processed = {}
             partitions = yield from self._join(self._group_id)
-            for name, indexes in _indexes_by_topic(partitions).items():
-                yield from await_topics([name], partitions=max(indexes) + 1)  # the group leader's metadata may be newer
-            known = {one: row.offset for one, row in (yield from committed_offsets(self._group_id)).items()}
+            yield from _await_leaders(partitions)
+            committed = yield from committed_offsets(self._group_id, partitions=set(partitions))
+            known = {partition: row.offset for partition, row in committed.items()}
         # A partition that was added while consuming has only new records, so read it from the beginning.
         unknown = [partition for partition in partitions if partition not in known]
         if not previous and len(unknown) < len(partitions) and self._start.kind not in ("earliest", "latest"):
@@ -243,6 +249,17 @@ class Consumer:
             assignments=assignments,
         )
         return assigned_partitions((yield from send_to_coordinator(group_id, request)).assignment)
+
+
+def _await_leaders(partitions: Sequence[TopicPartition]) -> Operation[None]:
+    """Wait until the assigned partitions are known and have leaders. The group leader's metadata may be newer."""
+    for name, indexes in _indexes_by_topic(partitions).items():
+        if (yield from await_topics([name], partitions=max(indexes) + 1)):
+            continue
+        topic = (yield FindLeaders([name]))[name]
+        leaders = {} if isinstance(topic, KafkaError) else topic.leaders
+        if offline := [(name, index) for index in indexes if leaders.get(index, -1) < 0]:
+            yield Incomplete(f"still waiting for a leader of {partition_names(offline)}")
 
 
 def _unless_id_is_given(joined: Any) -> list[Any]:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from klamm.client.completeness import partition_names, warn_of_offline_coordinators, warn_of_unread
 from klamm.client.offsets import Position, find_positions, log_ranges
 from klamm.client.operation import (
     Backoff,
@@ -17,7 +18,7 @@ from klamm.client.operation import (
     error_of,
 )
 from klamm.client.positions import check_offsets
-from klamm.client.routing import COORDINATOR_MOVED, by_topic, send_to_coordinator
+from klamm.client.routing import COORDINATOR_MOVED, LEADER_MOVED, NO_RESPONSE, by_topic, send_to_coordinator
 from klamm.kproto import errors
 from klamm.kproto.catalog import message_class
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -37,6 +38,7 @@ from klamm.tuples import NamedTuple
 CLASSIC, CONSUMER, SHARE, STREAMS = "classic", "consumer", "share", "streams"
 """The group types. CONSUMER is also the protocol type of classic consumer groups."""
 _OFFSETS_TOPIC: Final = "__consumer_offsets"
+_SHARE_STATE_TOPIC: Final = "__share_group_state"
 TYPES: Final = (CONSUMER, CLASSIC, SHARE, STREAMS)
 HAS_MEMBERS: Final = frozenset(
     {errors.UNKNOWN_MEMBER_ID, errors.NON_EMPTY_GROUP, errors.GROUP_SUBSCRIBED_TO_TOPIC, errors.STALE_MEMBER_EPOCH}
@@ -142,8 +144,8 @@ class PartitionLag(NamedTuple):
 class GroupLag(NamedTuple):
     """A group's progress in its topics.
 
-    `partitions` has those with a committed offset or a member. `others` has the remaining partitions of their topics,
-    and those whose offset is unreadable.
+    `partitions` has those with a member or a committed offset, even an unreadable one. `others` has the remaining
+    partitions of their topics, and those that a share group lists without an offset.
     """
 
     partitions: list[PartitionLag]
@@ -167,6 +169,17 @@ class GroupLag(NamedTuple):
         return sum(lag for lag in lags if lag is not None)
 
 
+class _Offsets(NamedTuple):
+    """A coordinator's response about a group's offsets.
+
+    `failures` has the partitions with an error. `unset` has those that a share group lists without an offset.
+    """
+
+    committed: dict[TopicPartition, Committed]
+    failures: dict[TopicPartition, KafkaError]
+    unset: list[TopicPartition]
+
+
 class Seek(NamedTuple):
     """A planned change of a group's offsets, with the warnings to show before `set_offsets` makes it."""
 
@@ -186,7 +199,7 @@ def can_join(client_type: str, group_type: str) -> bool:
 
 
 def list_groups() -> Operation[list[ListedGroup]]:
-    """Return the groups of all brokers, sorted by id."""
+    """Return the groups of all brokers, sorted by id. Warns if a coordinator is missing."""
     backoff = Backoff()
     while True:
         groups = {}
@@ -197,21 +210,11 @@ def list_groups() -> Operation[list[ListedGroup]]:
                 for row in response.groups:
                     group_type = row.group_type.lower() or CLASSIC
                     groups[row.group_id] = ListedGroup(row.group_id, group_type, row.group_state, row.protocol_type)
+            yield from warn_of_offline_coordinators(_OFFSETS_TOPIC, "groups may be missing")
             return sorted(groups.values())
         except KafkaError as error:
             if error.code not in COORDINATOR_MOVED or not (yield backoff):
                 raise
-
-
-def missing_groups_warning() -> Operation[str]:
-    """Return a warning if `list_groups` may miss groups because their coordinator is down, and otherwise ""."""
-    topic = (yield FindLeaders([_OFFSETS_TOPIC]))[_OFFSETS_TOPIC]
-    if isinstance(topic, KafkaError):  # there are no groups yet, or the user may not know
-        return ""
-    offline_count = sum(leader < 0 for leader in topic.leaders.values())
-    if not offline_count:
-        return ""
-    return f"groups may be missing, because {offline_count} of the partitions of {_OFFSETS_TOPIC} have no leader"
 
 
 def describe_group(group_id: str, types: Sequence[str] = TYPES) -> Operation[Group]:
@@ -277,39 +280,64 @@ def delete_group(group_id: str) -> Operation[None]:
     yield from send_to_coordinator(group_id, DeleteGroupsRequest(groups_names=[group_id]), lambda reply: reply.results)
 
 
-def committed_offsets(group_id: str, group_type: str = CLASSIC) -> Operation[dict[TopicPartition, Committed]]:
-    """Return a group's committed offsets.
+def committed_offsets(
+    group_id: str, group_type: str = CLASSIC, partitions: Container[TopicPartition] | None = None
+) -> Operation[dict[TopicPartition, Committed]]:
+    """Return a group's committed offsets. Raises KafkaError if one of `partitions`, by default any, is unreadable.
 
     Pass SHARE as `group_type` for a share group. All other types are treated alike.
     """
+    backoff = Backoff()
+    while True:
+        offsets = yield from _read_offsets(group_id, group_type)
+        failed = [partition for partition in offsets.failures if partitions is None or partition in partitions]
+        if not failed:
+            return offsets.committed
+        error = offsets.failures[min(failed)]
+        if error.code not in LEADER_MOVED | COORDINATOR_MOVED | NO_RESPONSE or not (yield backoff):
+            reason = f"the offsets of group {group_id} in {partition_names(failed)} cannot be read: {error.message}"
+            raise KafkaError(error.code, reason)
+
+
+def committed_partitions(group_id: str, group_type: str) -> Operation[list[TopicPartition]]:
+    """Return the partitions in which a group has an offset, even if that cannot be read at the moment."""
     offsets = yield from _read_offsets(group_id, group_type)
-    return {partition: offset for partition, offset in offsets.items() if offset is not None}
+    return [*offsets.committed, *offsets.failures]
 
 
-def _read_offsets(group_id: str, group_type: str) -> Operation[dict[TopicPartition, Committed | None]]:
-    """Return a group's committed offsets, with None for a partition that the coordinator lists without one."""
-    offsets: dict[TopicPartition, Committed | None] = {}
+def _read_offsets(group_id: str, group_type: str) -> Operation[_Offsets]:
     if group_type == SHARE:
-        shared = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(group_id=group_id, topics=None)
-        request = DescribeShareGroupOffsetsRequest(groups=[shared])
-        (group,) = (yield from send_to_coordinator(group_id, request, lambda response: response.groups)).groups
-        for topic in group.topics:
-            for row in topic.partitions:
-                partition = topic.topic_name, row.partition_index
-                if row.start_offset >= 0:
-                    lag = row.lag if row.lag >= 0 else None
-                    offsets[partition] = Committed(row.start_offset, "", lag, row.leader_epoch)
-                else:  # as in Kafka, this may be a failed read, although the row has no error code
-                    offsets[partition] = None
-        return offsets
+        return (yield from _read_share_offsets(group_id))
+    offsets = _Offsets({}, {}, [])
     fetch = OffsetFetchRequest(group_id=group_id, topics=None)
     response = yield from send_to_coordinator(group_id, fetch, newest=_FETCH_ONE_GROUP)
     for topic in response.topics:
         for row in topic.partitions:
             if row.error_code:
-                offsets[topic.name, row.partition_index] = None
+                offsets.failures[topic.name, row.partition_index] = error_of(row)
             elif row.committed_offset >= 0:
-                offsets[topic.name, row.partition_index] = Committed(row.committed_offset, row.metadata or "")
+                offsets.committed[topic.name, row.partition_index] = Committed(row.committed_offset, row.metadata or "")
+    return offsets
+
+
+def _read_share_offsets(group_id: str) -> Operation[_Offsets]:
+    offsets = _Offsets({}, {}, [])
+    shared = DescribeShareGroupOffsetsRequest.DescribeShareGroupOffsetsRequestGroup(group_id=group_id, topics=None)
+    request = DescribeShareGroupOffsetsRequest(groups=[shared])
+    (group,) = (yield from send_to_coordinator(group_id, request, lambda response: response.groups)).groups
+    for topic in group.topics:
+        for row in topic.partitions:
+            partition = topic.topic_name, row.partition_index
+            if row.error_code:  # such a row has the start offset 0
+                offsets.failures[partition] = error_of(row)
+            elif row.start_offset >= 0:
+                lag = row.lag if row.lag >= 0 else None
+                offsets.committed[partition] = Committed(row.start_offset, "", lag, row.leader_epoch)
+            else:
+                offsets.unset.append(partition)
+    if offsets.unset:  # Kafka also reports a failed read of the share state like this, without an error code
+        consequence = f"offsets of group {group_id} may be missing in {partition_names(offsets.unset)}"
+        yield from warn_of_offline_coordinators(_SHARE_STATE_TOPIC, consequence)
     return offsets
 
 
@@ -321,11 +349,12 @@ def group_lag(group: Group) -> Operation[list[PartitionLag]]:
 def lag_in_topics(group: Group, *, with_others: bool = True) -> Operation[GroupLag]:
     """Return the lag in all partitions of the topics in which a group has a committed offset or an assigned member."""
     offsets = yield from _read_offsets(group.group_id, group.type)
-    committed = {partition: offset for partition, offset in offsets.items() if offset is not None}
+    yield from warn_of_unread(f"the offsets of group {group.group_id}", offsets.failures)
     owners = {partition: member for member in group.members for partition in member.partitions}
-    partitions = committed.keys() | owners.keys()
+    used = offsets.committed.keys() | offsets.failures.keys() | owners.keys()
+    partitions = set(used)
     if with_others:
-        partitions.update(offsets)  # an unreadable offset makes the partition's lag unknown
+        partitions.update(offsets.unset)
         for name, topic in (yield FindLeaders(sorted({name for name, _ in partitions}))).items():
             if not isinstance(topic, KafkaError):
                 partitions.update((name, index) for index in topic.leaders)
@@ -333,8 +362,8 @@ def lag_in_topics(group: Group, *, with_others: bool = True) -> Operation[GroupL
     lag = GroupLag([], [])
     for count, partition in enumerate(sorted(partitions), 1):
         start, end = ranges.get(partition, (None, None))
-        rows = lag.partitions if partition in committed or partition in owners else lag.others
-        rows.append(PartitionLag(partition, committed.get(partition), start, end, owners.get(partition)))
+        rows = lag.partitions if partition in used else lag.others
+        rows.append(PartitionLag(partition, offsets.committed.get(partition), start, end, owners.get(partition)))
         if not count % _ROWS_PER_STEP:
             yield
     return lag
@@ -364,7 +393,7 @@ def reset_offsets(
     group_id: str, positions: Mapping[TopicPartition, Position], *, is_preview: bool = False
 ) -> Operation[dict[TopicPartition, tuple[int | None, int]]]:
     """Reset the offsets of an empty group, creating it if needed. Returns each partition's old and new offset."""
-    group_type, before = yield from _type_and_offsets(group_id)
+    group_type, before = yield from _type_and_offsets(group_id, positions)
     after = yield from find_positions(positions, before)
     if not is_preview:
         yield from set_offsets(group_id, group_type, after)
@@ -379,7 +408,7 @@ def plan_seek(
     A shift leaves out the partitions in which the group has no offset. If that is all of them, a shift of -N counts
     from the end, which is how a new group starts at the last offsets.
     """
-    group_type, before = yield from _type_and_offsets(group_id)
+    group_type, before = yield from _type_and_offsets(group_id, set(partitions))
     moved, warnings = list(partitions), []
     unshiftable = [partition for partition in partitions if partition not in before]
     if position.kind == "shift" and unshiftable:
@@ -398,11 +427,13 @@ def plan_seek(
     return Seek(group_type, before, located.offsets, warnings + located.warnings)
 
 
-def _type_and_offsets(group_id: str) -> Operation[tuple[str, dict[TopicPartition, int]]]:
+def _type_and_offsets(
+    group_id: str, partitions: Container[TopicPartition]
+) -> Operation[tuple[str, dict[TopicPartition, int]]]:
     """Return a group's type and committed offsets. A missing group counts as a classic one without offsets."""
     try:
         group_type = (yield from describe_group(group_id)).type
-        committed = yield from committed_offsets(group_id, group_type)
+        committed = yield from committed_offsets(group_id, group_type, partitions)
     except KafkaError as error:
         if error.code != errors.GROUP_ID_NOT_FOUND:
             raise
@@ -452,7 +483,8 @@ def forget_topic(group: Group, name: str) -> Operation[None]:
         request = DeleteShareGroupOffsetsRequest(group_id=group.group_id, topics=[topic])
         yield from send_to_coordinator(group.group_id, request, lambda response: [response, *response.responses])
         return
-    partitions = [partition for partition in (yield from committed_offsets(group.group_id)) if partition[0] == name]
+    committed = yield from committed_partitions(group.group_id, group.type)
+    partitions = [partition for partition in committed if partition[0] == name]
     for error in (yield from delete_offsets(group.group_id, partitions)).values():
         raise error
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final, Literal
 
+from klamm.client.completeness import warn_of_unread
 from klamm.client.operation import TIMEOUT_MS, Operation
-from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, LeaderRequest, checked, send_to_leaders
+from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, LeaderRequest, NoSuchPartition, checked, send_to_leaders
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.list_offsets import ListOffsetsRequest
@@ -49,7 +50,7 @@ def list_offsets(
     """Return each partition's first offset at or after `timestamp`, which can also be a special value such as LATEST.
 
     - With `is_committed`, only offsets before the first open transaction count.
-    - With `is_partial`, unreadable partitions are omitted, and offline partitions are not retried.
+    - With `is_partial`, unreadable partitions are omitted with a warning, and offline partitions are not retried.
     - With `is_replicated=False`, offsets above the high watermark count too.
     """
     topic = ListOffsetsRequest.ListOffsetsTopic
@@ -67,11 +68,14 @@ def list_offsets(
     )
     retried = LEADER_MOVED - _OFFLINE if is_partial else LEADER_MOVED | NO_RESPONSE
     results = yield from send_to_leaders(partitions, plan, retried)
-    return {
-        partition: Offset(row.offset, row.timestamp)
-        for partition, row in (results if is_partial else checked(results)).items()
-        if not isinstance(row, KafkaError)
-    }
+    offsets, failures = {}, {}
+    for partition, row in (results if is_partial else checked(results)).items():
+        if not isinstance(row, KafkaError):
+            offsets[partition] = Offset(row.offset, row.timestamp)
+        elif not isinstance(row, NoSuchPartition):  # a deleted partition has no offsets that could be missing
+            failures[partition] = row
+    yield from warn_of_unread("the log offsets", failures)
+    return offsets
 
 
 def log_ranges(

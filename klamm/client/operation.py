@@ -113,6 +113,16 @@ def unobserved(operation: Operation[R]) -> Operation[R]:
     return result
 
 
+class Incomplete(NamedTuple):
+    """Tells the driver what the operation's result leaves out, so that it can warn the user. See `completeness.py`."""
+
+    warning: str
+
+
+class WantsWarnings:
+    """Asks whether the driver passes `Incomplete` on. If not, an operation skips the requests that only find gaps."""
+
+
 class Offload(NamedTuple):
     """Asks the driver to run a computation that would block the event loop for too long."""
 

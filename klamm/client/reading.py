@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
+from klamm.client.completeness import warn_of_unread
 from klamm.client.offsets import EARLIEST, list_offsets
 from klamm.client.operation import Backoff, FindLeaders, Offload, Operation
 from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, LeaderRequest, is_retried, send_once, send_to_leaders
@@ -273,6 +274,8 @@ class Reader:
         """The error for the next `read`, if the last one has returned the records before a damaged batch."""
         self._had_records = True
         self._backoff = Backoff()
+        self._failures: dict[TopicPartition, KafkaError] = {}
+        """The partitions in which the last fetch has failed, and will be retried."""
 
     @property
     def is_done(self) -> bool:
@@ -304,6 +307,10 @@ class Reader:
             self._unfinished[each.partition] = None
         self._batches.clear()  # they begin after the new positions
         self._open = self._damage = None
+
+    def warn_of_failures(self) -> Operation[None]:
+        """Warn of the partitions that the last fetch could not read. Call it if reading stops before `is_done`."""
+        return warn_of_unread("the records", self._failures)
 
     def _read_fetched(self, count_max: int) -> Operation[list[Consumed]]:
         """Return the next records of the fetched batches. The result is empty only if they have no more."""
@@ -385,10 +392,10 @@ class Reader:
         wait_ms = 0 if self._had_records else wait_ms
         plan = _plan(self.positions, wait_ms, _FETCH_BYTES, self._is_committed)
         results = yield from send_once(list(self._unfinished), plan)
-        moved, outside = None, []
+        self._failures, outside = {}, []
         for partition, row in results.items():
             if is_retried(row, LEADER_MOVED | NO_RESPONSE):
-                moved = row
+                self._failures[partition] = row
             elif isinstance(row, KafkaError):
                 if row.code != errors.OFFSET_OUT_OF_RANGE:
                     raise row
@@ -406,14 +413,17 @@ class Reader:
                 self._on_warning(f"{name}-{index} has no offset {missing}, so reading goes on at {reset.offset}")
                 self.positions[partition] = 0
                 self._advance(partition, reset.offset)
-        if moved is None:
+        if not self._failures:
             self._backoff = Backoff()
             if self._ends is not None and wait_ms and not self._had_records and not outside:
                 for partition in results:  # the end is unreachable, for example after a truncation
                     del self._unfinished[partition]
         elif not (yield self._backoff):
-            if self._ends is not None or moved.code != errors.LEADER_NOT_AVAILABLE:
-                raise moved
+            *_, error = self._failures.values()
+            if self._ends is not None or error.code != errors.LEADER_NOT_AVAILABLE:
+                self._failures = {}  # the error replaces the warning
+                raise error
+            yield from self.warn_of_failures()
             self._backoff = Backoff()  # without `ends`, wait indefinitely for a leader
 
     def _check_topics(self) -> Operation[None]:

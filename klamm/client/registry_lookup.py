@@ -11,7 +11,7 @@ from klamm.client.offsets import EARLIEST, LATEST, list_offsets
 from klamm.client.operation import ANY_BROKER, Operation, Send
 from klamm.client.permissions import MAY_READ, with_permissions
 from klamm.client.reading import fetch_marked, open_batch
-from klamm.kproto.messages.metadata import MetadataRequest
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.records import Record
 from klamm.system.addresses import address_text
 from klamm.tuples import NamedTuple
@@ -39,8 +39,7 @@ def named_registry(bootstrap_host: str) -> Operation[NamedRegistry | None]:
 
     The URL has the host at which this client reaches the broker, because the registry may listen on all interfaces.
     """
-    request = MetadataRequest(topics=[], include_cluster_authorized_operations=True)
-    cluster = yield Send(ANY_BROKER, request, _WITH_CLUSTER_OPERATIONS)
+    cluster = yield from _cluster_with_permissions()
     if not cluster.brokers or not cluster.cluster_authorized_operations & _MAY_DESCRIBE_CONFIGS:
         return None
     broker = min(cluster.brokers, key=lambda each: each.node_id)
@@ -51,7 +50,19 @@ def named_registry(bootstrap_host: str) -> Operation[NamedRegistry | None]:
     named = urlsplit(settings[_URL])
     host = bootstrap_host if len(cluster.brokers) == 1 else broker.host
     url = f"{named.scheme}://{address_text(host, named.port)}" if named.port else ""
-    return NamedRegistry(url, settings.get(_IS_OPEN) == "true", cluster.cluster_id)
+    return NamedRegistry(url, settings.get(_IS_OPEN) == "true", cluster.cluster_id or "")
+
+
+def may_ask_for_registry() -> Operation[bool]:
+    """Return whether the user has the permission that `named_registry` needs: DESCRIBE_CONFIGS on the cluster."""
+    cluster = yield from _cluster_with_permissions()
+    return bool(cluster.cluster_authorized_operations & _MAY_DESCRIBE_CONFIGS)
+
+
+def _cluster_with_permissions() -> Operation[MetadataResponse]:
+    request = MetadataRequest(topics=[], include_cluster_authorized_operations=True)
+    response: MetadataResponse = yield Send(ANY_BROKER, request, _WITH_CLUSTER_OPERATIONS)
+    return response
 
 
 def last_record(topic: str) -> Operation[Record | None]:

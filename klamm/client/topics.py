@@ -7,7 +7,17 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from klamm.client.configs import TOPIC, TOPIC_SOURCE, alter_configs, describe_configs
-from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, FindLeaders, Operation, Send, check, error_of
+from klamm.client.operation import (
+    ANY_BROKER,
+    TIMEOUT_MS,
+    Backoff,
+    FindLeaders,
+    Incomplete,
+    Operation,
+    Send,
+    check,
+    error_of,
+)
 from klamm.client.routing import (
     LEADER_MOVED,
     NO_RESPONSE,
@@ -175,6 +185,8 @@ def log_sizes(broker_id: int, *, is_strict: bool = False) -> Operation[dict[Topi
     if is_strict:
         check(response)
     for directory in response.results:
+        if directory.error_code:
+            yield Incomplete(f"the size of broker {broker_id} leaves out {directory.log_dir} ({error_of(directory)})")
         for topic in directory.topics:
             sizes |= {(topic.name, row.partition_index): row.partition_size for row in topic.partitions}
             yield

@@ -46,7 +46,8 @@ def list_users(names: Iterable[str] = ()) -> Operation[dict[str, dict[str, int]]
     If `names` is empty, all users are listed. Names of unknown users are skipped.
     """
     rows = [DescribeUserScramCredentialsRequest.UserName(name=name) for name in dict.fromkeys(names)]
-    response = yield Send(ANY_BROKER, DescribeUserScramCredentialsRequest(users=rows or None))
+    # Null also means all users, but Kafka 4.4 never responds to it if the request is denied.
+    response = yield Send(ANY_BROKER, DescribeUserScramCredentialsRequest(users=rows))
     results = [result for result in response.results if result.error_code != errors.RESOURCE_NOT_FOUND]
     check(response, *results)
     mechanisms = {code: name for name, code in MECHANISMS.items()}

@@ -64,16 +64,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     delete.add_argument("groups", metavar="GROUP", nargs="+", help="id of a group")
 
 
-def _all_groups(client: Client) -> list[groups.ListedGroup]:
-    listed = client.run(groups.list_groups())
-    with suppress(KafkaError):
-        if warning := client.run(unobserved(groups.missing_groups_warning())):
-            report(warning)
-    return listed
-
-
 def _list(client: Client, args: argparse.Namespace) -> int:
-    listed = _all_groups(client)
+    listed = client.run(groups.list_groups())
     rows: list[Row] = [{"group": one.group_id, "type": one.type, "state": one.state} for one in listed]
     status = 0
     if args.lag:
@@ -90,13 +82,13 @@ def _list(client: Client, args: argparse.Namespace) -> int:
 
 def _listed_lag(description: Row) -> int | None:
     """Return a group's total lag, or None unless it has committed offsets and the lag behind each of them is known."""
-    lags = [one["lag"] for one in description["partitions"] if one["offset"] is not None]
+    lags = [one["lag"] for one in description["partitions"] if one["offset"] is not None or one["end_offset"] is None]
     total: int | None = description["lag"]
     return total if lags and None not in lags else None
 
 
 def _describe(client: Client, args: argparse.Namespace) -> int:
-    names = args.groups or [group.group_id for group in _all_groups(client)]
+    names = args.groups or [group.group_id for group in client.run(groups.list_groups())]
     rows, status = for_each(names, lambda name: _description(client, name))
     if args.json:
         show(args, rows)
@@ -152,7 +144,7 @@ def _seek(client: Client, args: argparse.Namespace) -> None:
     partitions = [one for name, indexes in args.topic for one in client.run(partitions_of([name], indexes))]
     if not partitions:
         group = client.run(groups.describe_group(args.group))
-        partitions = list(client.run(groups.committed_offsets(args.group, group.type)))
+        partitions = client.run(groups.committed_partitions(args.group, group.type))
         _warn_of_unmoved(client, partitions)
     if not partitions:
         raise ValueError(f"group {args.group} has no offsets: name a topic with --topic")
@@ -183,7 +175,7 @@ def _warn_of_unmoved(client: Client, committed: list[TopicPartition]) -> None:
 
 def _delete_offsets(client: Client, args: argparse.Namespace) -> int:
     group = client.run(groups.describe_group(args.group))
-    known = {name for name, _ in client.run(groups.committed_offsets(args.group, group.type))}
+    known = {name for name, _ in client.run(groups.committed_partitions(args.group, group.type))}
 
     def forget(name: str) -> Row:
         if name not in known:

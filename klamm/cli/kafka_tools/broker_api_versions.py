@@ -8,6 +8,7 @@ from typing import Final
 
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
 from klamm.client.blocking import failure_text
+from klamm.client.completeness import warn_of_down_brokers
 from klamm.kproto.apis import APIS, BROKER
 from klamm.kproto.errors import KafkaError, ProtocolError
 
@@ -20,6 +21,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
     parser.require(args, "bootstrap-server")
     try:
         with connect(name, args.bootstrap_server, args.command_config) as client:
+            client.run(warn_of_down_brokers())
             for broker in sorted(client.metadata().brokers, key=lambda broker: int(broker.node_id)):
                 start = (
                     f"{broker.host}:{broker.port} (id: {broker.node_id} rack: {broker.rack or 'null'} isFenced: false)"

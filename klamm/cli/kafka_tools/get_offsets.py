@@ -42,6 +42,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
             ]
             if not partitions:
                 raise ToolError("Could not match any topic-partitions with the specified filters")
+            client.on_warning = None  # like Kafka's tool, this one names each skipped partition below
             offsets = client.run(list_offsets(partitions, timestamp, is_partial=True))
     except (ToolError, KafkaError, ProtocolError) as error:
         print(f"Error occurred: {getattr(error, 'message', error)}", file=sys.stderr)

@@ -64,7 +64,7 @@ def _state(client: Client, group_id: str) -> tuple[str, list[TopicPartition]]:
         return "Empty", []
     if group.type not in (groups.CONSUMER, groups.CLASSIC):
         raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Group {group_id} is not a consumer group.")
-    return group.state, list(client.run(groups.committed_offsets(group_id)))
+    return group.state, client.run(groups.committed_partitions(group_id, group.type))
 
 
 def _positions(

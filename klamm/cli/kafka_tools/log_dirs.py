@@ -9,6 +9,7 @@ from typing import Final
 
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect, integer
 from klamm.client.blocking import failure_text
+from klamm.client.completeness import warn_of_down_brokers
 from klamm.client.operation import Operation, Send, check, error_of
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.messages.describe_log_dirs import DescribeLogDirsRequest
@@ -31,6 +32,8 @@ def run(name: str, arguments: Sequence[str]) -> int:
             wanted = {integer(each, "broker-list") for each in _items(args.broker_list)} or existing
             if missing := wanted - existing:
                 raise ToolError(f"ERROR: The given brokers do not exist from --broker-list: {_joined(missing)}.")
+            if not _items(args.broker_list):
+                client.run(warn_of_down_brokers())
             print("Querying brokers for log directories information")
             brokers = [client.run(_describe(broker_id, _items(args.topic_list))) for broker_id in sorted(wanted)]
     except (ToolError, ProtocolError, KafkaError) as error:

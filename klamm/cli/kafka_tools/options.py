@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from klamm.cli.client_access import access_from, read_settings
-from klamm.cli.connecting import PAUSE_S, open_client, parse_bootstrap
+from klamm.cli.connecting import PAUSE_S, open_client, parse_bootstrap, report
 from klamm.client.blocking import Client, Refused, Unreachable
 from klamm.kproto.release import KAFKA_VERSION
 
@@ -150,7 +150,9 @@ def connect(name: str, bootstrap: str | None, config_file: str | None = None) ->
     while True:
         try:
             request_s = _milliseconds(settings, "request.timeout.ms", 30_000) / 1000
-            return open_client(servers, access, request_s, settings.get("client.id", name))
+            client = open_client(servers, access, request_s, settings.get("client.id", name))
+            client.on_warning = report
+            return client
         except Refused as error:
             raise ToolError(str(error)) from None
         except Unreachable as error:

@@ -1,0 +1,130 @@
+"""What the client does about rows with errors, brokers that do not respond, and partitions that it cannot read."""
+
+import socket
+import time
+from unittest.mock import patch
+
+import pytest
+
+from klamm.client import groups, users
+from klamm.client.blocking import Client, Unreachable
+from klamm.client.consumer import Consumer
+from klamm.client.offsets import LATEST, Position, list_offsets
+from klamm.client.wire_client import WireClient
+from klamm.kproto.errors import KafkaError
+from klamm.testing import Cluster
+
+
+@pytest.fixture
+def cluster():
+    with Cluster(topics={"orders": 2, "payments": 1}) as started:
+        started.produce("orders", records=[{"partition": index, "value": "tea"} for index in (0, 1)])
+        yield started
+
+
+@pytest.fixture
+def warnings():
+    return []
+
+
+@pytest.fixture
+def client(cluster, warnings):
+    with Client([cluster.bootstrap_servers], time) as connected:
+        connected.on_warning, connected.retry_s = warnings.append, 0
+        yield connected
+
+
+def timeouts_of_connections(servers, slow_port, needed_s):
+    """Connect while one port needs `needed_s` to respond. Returns the client's server, and each attempt's timeout."""
+    timeouts_s, versions = [], WireClient.versions
+
+    def slow_versions(connection):
+        if connection._socket.getpeername()[1] == slow_port:
+            timeouts_s.append(connection._socket.gettimeout())
+            if timeouts_s[-1] < needed_s:
+                raise TimeoutError
+        return versions(connection)
+
+    with patch.object(WireClient, "versions", slow_versions), Client(servers, time, timeout_s=30) as client:
+        assert client._connections[client.server]._socket.gettimeout() == 30
+        return client.server, timeouts_s
+
+
+def test_a_frozen_bootstrap_server_costs_a_fraction_of_the_timeout(cluster):
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        port = frozen.getsockname()[1]
+        servers = [f"127.0.0.1:{port}", cluster.bootstrap_servers]
+        assert timeouts_of_connections(servers, port, needed_s=1000) == (cluster.bootstrap_servers, [2])
+
+
+def test_a_slow_bootstrap_server_gets_the_whole_timeout_if_no_other_responds(cluster):
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        servers = [cluster.bootstrap_servers, f"127.0.0.1:{refusing.getsockname()[1]}"]
+        port = int(cluster.bootstrap_servers.rpartition(":")[2])
+        assert timeouts_of_connections(servers, port, needed_s=20) == (cluster.bootstrap_servers, [2, 30])
+        with pytest.raises(Unreachable, match="no response in time"):
+            timeouts_of_connections(servers, port, needed_s=1000)
+
+
+def test_a_retry_after_a_timeout_is_announced(client, warnings):
+    client.run(list_offsets([("orders", 0)], LATEST))
+    client.retry_s, failures, receive = 30, [TimeoutError()], WireClient.receive
+
+    def receive_late(connection, *arguments):
+        if failures:
+            raise failures.pop()
+        return receive(connection, *arguments)
+
+    with patch.object(WireClient, "receive", receive_late):
+        assert client.run(list_offsets([("orders", 0)], LATEST))["orders", 0].offset == 1
+    assert warnings == [f"the connection to {client.server} failed: no response in time; trying again"]
+
+
+def test_a_deleted_partition_is_not_missing_from_a_result(client, warnings):
+    assert list(client.run(list_offsets([("orders", 0), ("gone", 0)], LATEST, is_partial=True))) == [("orders", 0)]
+    assert warnings == []
+
+
+def test_an_unreadable_offset_is_not_taken_for_a_missing_one(cluster, client, warnings):
+    for topic in "orders", "payments":
+        cluster.seek("billing", topic, to=0)
+    receive = WireClient.receive
+
+    def with_error_row(connection, response_class, *arguments):
+        response = receive(connection, response_class, *arguments)
+        if response_class.__name__ == "OffsetFetchResponse":
+            row = next(topic for topic in response.topics if topic.name == "orders").partitions[1]
+            row.error_code, row.committed_offset = 88, -1  # UNSTABLE_OFFSET_COMMIT
+        return response
+
+    with patch.object(WireClient, "receive", with_error_row):
+        with pytest.raises(KafkaError, match="offsets of group billing in orders-1 cannot be read"):
+            client.run(groups.plan_seek("billing", [("orders", 0), ("orders", 1)], Position("shift", 1), 0))
+        assert client.run(groups.plan_seek("billing", [("payments", 0)], Position("latest"), 0)).after
+        assert ("orders", 1) in client.run(groups.committed_partitions("billing", groups.CLASSIC))
+        assert client.run(groups.lag_in_topics(client.run(groups.describe_group("billing")))).unknown_count == 1
+        with pytest.raises(KafkaError, match="orders-1 cannot be read"):  # it would start at the end, and commit that
+            client.run(Consumer(["orders"], Position("latest"), group_id="billing").poll(0, 0))
+    (warning,) = warnings
+    assert warning.startswith("the offsets of group billing in orders-1 cannot be read (UNSTABLE_OFFSET_COMMIT")
+
+
+@pytest.mark.parametrize("has_recovered", [False, True])
+def test_a_consumer_that_stops_says_which_partitions_it_cannot_read(cluster, client, warnings, has_recovered):
+    client.retry_s = 30
+    consumer = Consumer(["orders"], Position("latest"))
+    rule = cluster.fault("error", api="Fetch", topic="orders", partition=1, error="NOT_LEADER_OR_FOLLOWER")
+    client.run(consumer.poll(0, 0))
+    if has_recovered:
+        cluster.clear(rule)
+        client.run(consumer.poll(0, 0))
+    assert warnings == []
+    client.run(consumer.close())
+    expected = [] if has_recovered else ["the records in orders-1 cannot be read"]
+    assert [warning.partition(" (")[0] for warning in warnings] == expected
+
+
+def test_all_users_are_requested_with_an_empty_list_instead_of_null():
+    """Kafka 4.4 never responds to a denied request with null."""
+    assert next(users.list_users()).request.users == []
