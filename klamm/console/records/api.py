@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.key_placement import AUTO, PARTITIONERS
-from klamm.client.offsets import Position
+from klamm.client.offsets import LATEST, Position
 from klamm.console.errors import ConsoleError
 from klamm.console.event_stream import EventStream, StreamClosedError
 from klamm.console.parameters import Parameters, time_of
@@ -206,10 +206,11 @@ class Records:
         cluster, decoders = self._cluster.for_user(parameters.request), self._decoders(parameters)
         registrations = cluster.topic(query.topic, *query.partitions or ()).partitions
         headers = [("Content-Disposition", f'attachment; filename="{query.topic}.{kind}"')]
-        offline = sorted(index for index, registration in registrations.items() if registration.leader < 0)
-        left_out = [str(index) for index in offline if query.partitions is None or index in query.partitions]
         warnings = yield from self._first_filter_warnings(parameters, query)
         warnings += [f"the parameter {name} is ignored" for name in parameters.unused()]
+        wanted = sorted({(query.topic, index) for index in query.partitions or registrations})
+        readable = yield from cluster.offsets(wanted, LATEST)  # a frozen broker stays the leader until it is fenced
+        left_out = [str(index) for name, index in wanted if (name, index) not in readable]
         if left_out:
             warning = f"the export of {query.topic} leaves out partitions that have no leader: {', '.join(left_out)}"
             log.warning("%s", warning)
