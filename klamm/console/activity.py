@@ -103,7 +103,7 @@ class Activity:
         `seen` maps each broker id to the number of the last event fetched from that broker. This method updates it.
         """
         rows: list[Json] = []
-        for other in (yield from self._peers.ask("/api/rebalances", "limit=100")):
+        for other in (yield from self._peers.ask("/api/rebalances", "limit=100")).values():
             before = seen.setdefault(other["broker"], other["last"])
             rows += [{**event, "type": "group"} for event in other["events"] if event["number"] > before]
             seen[other["broker"]] = other["last"]

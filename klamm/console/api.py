@@ -12,7 +12,7 @@ from klamm.console.activity import Activity
 from klamm.console.assets import page_response
 from klamm.console.cluster import Cluster
 from klamm.console.connections import Connections
-from klamm.console.errors import ConsoleError, for_page
+from klamm.console.errors import ConsoleError, for_page, with_warnings
 from klamm.console.event_stream import EventStream, streamed
 from klamm.console.guard import JSON_TYPE, error_response, for_registry
 from klamm.console.live import WATCHED_MAX, Watched, keep_up_to_date
@@ -28,9 +28,13 @@ from klamm.console.topics import Topics
 from klamm.http.json_body import json_body
 from klamm.http.message import Response
 from klamm.kproto.errors import KafkaError
+from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope
 from klamm.schemas.lookup import Schemas
+from klamm.server.cluster_client import context_of
+from klamm.server.security import permissions
+from klamm.server.security.permissions import Resource, ResourceType, authorizer_of, log_denial
 from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
@@ -70,14 +74,14 @@ class ConsoleApi:
         self.activity = Activity(cluster, self._schemas, self._observer, rebalances, peers)
 
         def for_user(function: Callable[[Cluster, Parameters], Work[Any]]) -> Operation:
-            return lambda parameters: function(cluster.for_user(parameters.request), parameters)
+            return partial(_for_user, cluster, function)
 
         self._reads: dict[str, Operation] = {
             "/api/cluster": lambda parameters: overview(cluster, registry is not None),
             "/api/topics": topics.page,
             "/api/topic": topics.describe,
             "/api/topic/settings": topics.settings,
-            "/api/topic/schemas": producing.schemas,
+            "/api/topic/schemas": partial(self._reading_schemas, producing.schemas),
             "/api/records": self._records.page,
             "/api/record": self._records.one,
             "/api/groups": for_user(groups.page),
@@ -184,6 +188,18 @@ class ConsoleApi:
         finally:
             self._topics.outdate()
 
+    def _reading_schemas(self, operation: Operation, parameters: Parameters) -> Any:
+        """Run an operation if the user may read the registry.
+
+        `ConsoleService.needs` cannot check that, because `/api/live` and `/api/polls` also lead here.
+        """
+        authorizer, context = authorizer_of(self.cluster.broker), context_of(parameters.request)
+        read, topic = permissions.Operation.READ, Resource(ResourceType.TOPIC, SCHEMAS_TOPIC)
+        if self._registry is not None and authorizer is not None and authorizer.refused(context, read, (topic,)):
+            log_denial(context, read, topic)
+            raise ConsoleError(403, f"{context.principal} needs the right to READ on TOPIC {SCHEMAS_TOPIC}")
+        return operation(parameters)
+
     # -- streams
 
     def _begin_poll(self, parameters: Parameters) -> Any:
@@ -221,6 +237,15 @@ class ConsoleApi:
         parameters = query_of(request)
         test = yield from parameters.filter(self._schemas)
         return (yield from self.activity.stream(stream, parameters, test))
+
+
+def _for_user(
+    cluster: Cluster, function: Callable[[Cluster, Parameters], Work[Any]], parameters: Parameters
+) -> Work[Any]:
+    """Run a route with a client that acts as the requesting user, and add the client's warnings to the result."""
+    warnings: list[str] = []
+    client = cluster.for_user(parameters.request).warning_to(warnings.append)
+    return with_warnings((yield from _executed(partial(function, client), parameters)), warnings)
 
 
 def _with_ignored(result: Any, parameters: Parameters) -> Any:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.cluster import BROKER, CONTROLLER, Quorum, describe_quorum
 from klamm.client.configs import BROKER as BROKER_RESOURCE
 from klamm.client.configs import DEFAULT_SOURCE, SOURCES, describe_configs
 from klamm.client.topics import log_sizes
-from klamm.console.errors import ConsoleError, for_page
+from klamm.console.errors import ConsoleError, for_page, with_warnings
 from klamm.kproto.errors import KafkaError
 from klamm.proxy.secrets import redact_data
 from klamm.runtime.steps import in_parts
@@ -41,16 +40,18 @@ def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
             problem = f"the active controller does not respond: {for_page(error).message}"
     counts = yield from _counts(image)
     voters = [] if quorum is None else [voter.node_id for voter in quorum.voters]
-    nodes = []
+    nodes, warnings = [], []
     for node_id in sorted({*image.cluster.brokers, *image.cluster.controllers, *voters}):
         row = _node(image, quorum, node_id)
         if BROKER in row["roles"]:
             row |= {name: counts[name, node_id] for name in _COUNTS}
         if BROKER in row["roles"] and row["state"] != "down":
-            with suppress(KafkaError):  # the broker has just failed
+            try:
                 row["size"] = sum((yield from cluster.run(log_sizes(node_id))).values())
+            except KafkaError as error:  # the broker has just failed
+                warnings.append(f"the size of broker {node_id} cannot be read ({error})")
         nodes.append(row)
-    return {
+    result = {
         "cluster": cluster.broker.cluster_id,
         "controller": None if quorum is None else quorum.leader_id,
         "problem": problem or None,
@@ -58,6 +59,7 @@ def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
         "leaderless": counts["leaders", -1],
         "nodes": nodes,
     }
+    return with_warnings(result, warnings)
 
 
 def _counts(image: MetadataImage) -> Work[Counter[tuple[str, int]]]:

@@ -6,6 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlencode
 
+from klamm.console.errors import with_warnings
+from klamm.console.peers import left_out
 from klamm.coordinators.groups.waiting_members import WaitingGroup, waiting_groups
 from klamm.kproto import apis
 from klamm.server.handlers.api_versions import client_software
@@ -46,20 +48,24 @@ class Connections:
             if not number % _PER_STEP:
                 yield
         rebalances = [self._rebalance(group) for group in groups]
+        warnings = []
         if parameters.flag("local"):
             self._observe_for_a_while()
         else:
             query = urlencode({"search": search, "limit": limit})
-            for other in (yield from self._peers.ask("/api/connections", query)):
+            others = yield from self._peers.ask("/api/connections", query)
+            warnings = left_out(self._broker, others, "connections")
+            for other in others.values():
                 rows += other["connections"]
                 rebalances += other["rebalances"]
         rows.sort(key=lambda row: (-len(row["waiting"]), -max((each["ms"] for each in row["waiting"]), default=0)))
-        return {
+        result = {
             "total": len(rows),
             "waiting": sum(bool(row["waiting"]) for row in rows),
             "connections": rows[:limit],
             "rebalances": rebalances,
         }
+        return with_warnings(result, warnings)
 
     def _observe_for_a_while(self) -> None:
         """Start observing this broker's requests, and stop again after `_WATCHED_MS`.

@@ -1,6 +1,9 @@
-"""Errors of the console's API."""
+"""Errors and warnings of the console's API."""
 
 from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
 
 from klamm.client.groups import HAS_MEMBERS
 from klamm.kproto import errors
@@ -17,6 +20,12 @@ class ConsoleError(Exception):
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.status, self.message = status, message
+
+
+def with_warnings(result: dict[str, Any], warnings: Iterable[str]) -> dict[str, Any]:
+    """Add to a route's result what it leaves out. A complete result gets no field `warnings`."""
+    distinct = list(dict.fromkeys([*warnings, *result.get("warnings", ())]))
+    return result | {"warnings": distinct} if distinct else result
 
 
 def for_page(error: ConsoleError | KafkaError) -> ConsoleError:

@@ -11,12 +11,12 @@ from klamm.client.groups import (
     GroupLag,
     ListedGroup,
     Member,
-    committed_offsets,
+    committed_partitions,
     describe_group,
     lag_in_topics,
     list_groups,
-    missing_groups_warning,
 )
+from klamm.client.operation import Incomplete
 from klamm.client.reading import ABORTED, RecordPace, fetch_marked, open_batch
 from klamm.console.errors import ConsoleError
 from klamm.kproto import errors
@@ -50,17 +50,14 @@ def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     rows = []
     for group in groups[offset : offset + limit]:
         rows += [(yield from cluster.run(_row(group, topic)))]
-    result: Json = {"total": len(groups), "offset": offset, "groups": rows}
-    if warning := (yield from cluster.run(missing_groups_warning())):
-        result["warnings"] = [warning]
-    return result
+    return {"total": len(groups), "offset": offset, "groups": rows}
 
 
 def _reading(groups: list[ListedGroup], topic: str) -> Operation[list[ListedGroup]]:
     reading = []
     for group in groups:
-        offsets = yield from committed_offsets(group.group_id, group.type)
-        if any(name == topic for name, _ in offsets):
+        partitions = yield from committed_partitions(group.group_id, group.type)
+        if any(name == topic for name, _ in partitions):
             reading.append(group)
     return reading
 
@@ -70,8 +67,10 @@ def _row(listed: ListedGroup, topic: str) -> Operation[Json]:
     try:
         group = yield from describe_group(listed.group_id, [listed.type])
         lag = yield from lag_in_topics(group)
-    except KafkaError:
-        return row  # the group has just been deleted
+    except KafkaError as error:
+        if error.code != errors.GROUP_ID_NOT_FOUND:  # that means that it has just been deleted
+            yield Incomplete(f"the members and lag of group {listed.group_id} cannot be read ({error})")
+        return row
     topics = sorted({each.topic for each in lag.partitions if each.member or topic in ("", each.topic)})
     totals = _totals(lag.in_topic(topic) if topic else lag)
     return {**row, "members": len(group.members), "topics": topics[:20], **totals}

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.console.errors import with_warnings
+from klamm.console.peers import left_out
 from klamm.observations.extraction import BrokerLog, extract
 from klamm.observations.facts import Facts, merged
 from klamm.observations.rules import observe
@@ -14,7 +16,6 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.console.parameters import Parameters
     from klamm.console.peers import Peers
-    from klamm.observations.facts import Observation
     from klamm.observations.own_writes import OwnWrites
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
@@ -29,7 +30,7 @@ _KEPT_FACTOR: Final = 10
 class _Kept(NamedTuple):
     expires_s: float
     acls: object
-    observations: list[Observation]
+    result: dict[str, Any]
 
 
 class Observations:
@@ -49,16 +50,19 @@ class Observations:
         acls = self._broker.metadata.image.acls
         self._kept = {key: kept for key, kept in self._kept.items() if kept.expires_s > now_s and kept.acls is acls}
         if user in self._kept:
-            return {"observations": self._kept[user].observations}
+            return self._kept[user].result
         parts = [(yield from self._local_facts(now_s))]
-        for other in (yield from self._peers.ask("/api/observations", "")):
+        others = yield from self._peers.ask("/api/observations", "")
+        for other in others.values():
             parts.append(Facts.from_json(other))
             yield
-        if len(parts) < len(self._broker.metadata.image.cluster.brokers):
+        warnings = left_out(self._broker, others, "requests")
+        if warnings:
             parts.append(Facts(real_time.monotonic()))  # the fetches and commits at the other brokers are unknown
         observations = yield from self._client.for_user(parameters.request).run(observe(merged(parts), now_s))
-        self._kept[user] = _Kept(now_s + _KEPT_FACTOR * (real_time.monotonic() - now_s), acls, observations)
-        return {"observations": observations}
+        result = with_warnings({"observations": observations}, warnings)
+        self._kept[user] = _Kept(now_s + _KEPT_FACTOR * (real_time.monotonic() - now_s), acls, result)
+        return result
 
     def close(self) -> None:
         self._client.close()

@@ -9,11 +9,12 @@ from klamm.http.client import HttpClient
 from klamm.http.message import Request
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Collection, Mapping
 
     from klamm.runtime.clock import Clock
     from klamm.runtime.network import Network
     from klamm.runtime.steps import Work
+    from klamm.server.broker import Broker
     from klamm.system.addresses import Address
 
 _TIMEOUT_MS: Final = 2000.0
@@ -31,19 +32,26 @@ class Peers:
         self._addresses = addresses
         self._client = HttpClient(network, clock, _TIMEOUT_MS, headers)
 
-    def ask(self, path: str, query: str) -> Work[list[dict[str, Any]]]:
-        """Send a GET request to all other consoles, and return the successful responses.
+    def ask(self, path: str, query: str) -> Work[dict[int, dict[str, Any]]]:
+        """Send a GET request to all other consoles, and return the successful responses by broker id.
 
         The query gets `local=true`, so that the other consoles do not forward the request again.
         """
         query = f"{query}&local=true" if query else "local=true"
-        sent = [self._client.send(*address, Request("GET", path, query)) for address in self._addresses.values()]
-        responses = []
-        for reply in sent:
+        request = Request("GET", path, query)
+        sent = {broker_id: self._client.send(*address, request) for broker_id, address in self._addresses.items()}
+        responses = {}
+        for broker_id, reply in sent.items():
             try:
                 response = yield reply
             except OSError:
                 continue
             if response.status == 200:
-                responses.append(json.loads(response.body))
+                responses[broker_id] = json.loads(response.body)
         return responses
+
+
+def left_out(broker: Broker, responded: Collection[int], what: str) -> list[str]:
+    """Return a warning for each other broker that has not responded. `what` is its part, such as "connections"."""
+    missing = sorted(broker.metadata.image.cluster.brokers.keys() - {broker.node_id, *responded})
+    return [f"no console has responded for broker {each}, so its {what} are left out" for each in missing]

@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from klamm.client.groups import assigned_partitions
+from klamm.console.errors import with_warnings
 from klamm.console.groups import Assigned, by_topic
+from klamm.console.peers import left_out
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
@@ -28,11 +30,15 @@ class Rebalances:
         group, limit = parameters.text("group", ""), parameters.number("limit", 500, 1, 2000)
         events = self._cluster.broker.groups.events
         rows = [self.row(event) for event in events.after(parameters.number("after", 0), group or None)]
+        warnings = []
         if not parameters.flag("local"):
-            for other in (yield from self._peers.ask("/api/rebalances", urlencode({"group": group, "limit": limit}))):
+            others = yield from self._peers.ask("/api/rebalances", urlencode({"group": group, "limit": limit}))
+            warnings = left_out(self._cluster.broker, others, "rebalances")
+            for other in others.values():
                 rows += other["events"]
             rows.sort(key=lambda row: row["time"])
-        return {"events": rows[-limit:], "last": events.last, "broker": self._cluster.broker.node_id}
+        result = {"events": rows[-limit:], "last": events.last, "broker": self._cluster.broker.node_id}
+        return with_warnings(result, warnings)
 
     def row(self, event: GroupEvent) -> Json:
         return {

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.client.completeness import partition_names
 from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.client.topics import log_sizes
-from klamm.console.errors import ConsoleError
+from klamm.console.errors import ConsoleError, with_warnings
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.metadata.image.image import TOPIC_RESOURCE
@@ -21,6 +22,7 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.console.parameters import Parameters
+    from klamm.kproto.request import TopicPartition
     from klamm.metadata.image.topics import TopicImage
     from klamm.runtime.steps import Work
 
@@ -55,13 +57,20 @@ class _LastRecord(NamedTuple):
 
 
 class Snapshot(NamedTuple):
+    """The state of all topics. `unread` has the partitions whose records or size are missing in `topics`."""
+
     time_ms: float
     topics: dict[str, TopicState]
+    unread: set[TopicPartition]
     is_outdated: bool = False
 
 
 def is_internal(name: str) -> bool:
     return name in INTERNAL_TOPICS or name == SCHEMAS_TOPIC
+
+
+def _left_out(partitions: set[TopicPartition]) -> list[str]:
+    return [f"the figures leave out {partition_names(partitions)}, which cannot be read"] if partitions else []
 
 
 class Topics:
@@ -93,7 +102,7 @@ class Topics:
             return (yield self._taking)  # type: ignore[no-any-return]
         taking = self._taking = Reply()
         try:
-            snapshot = Snapshot(now_ms, (yield from self._read_all()))
+            snapshot = yield from self._read_all(now_ms)
         except BaseException as error:
             taking.resolve(error if isinstance(error, Exception) else ConsoleError(503, "the console is closed"))
             raise
@@ -105,7 +114,7 @@ class Topics:
         taking.resolve(snapshot)
         return snapshot
 
-    def _read_all(self) -> Work[dict[str, TopicState]]:
+    def _read_all(self, now_ms: float) -> Work[Snapshot]:
         broker, states = self._cluster.broker, dict[str, TopicState]()
         for part in in_parts(list(broker.replicas), _PER_STEP):
             for partition in part:
@@ -116,36 +125,38 @@ class Topics:
                     before.records + count, before.size_bytes + log.size_bytes, before.end + end
                 )
             yield
-        if len(self._cluster.image.cluster.brokers) > 1:
-            yield from self._read_others(states)
-        return states
+        is_alone = len(self._cluster.image.cluster.brokers) <= 1
+        return Snapshot(now_ms, states, set() if is_alone else (yield from self._read_others(states)))
 
-    def _read_others(self, states: dict[str, TopicState]) -> Work[None]:
-        """Add the partitions that other brokers lead to `states`."""
+    def _read_others(self, states: dict[str, TopicState]) -> Work[set[TopicPartition]]:
+        """Add the partitions that other brokers lead to `states`, and return those that cannot be read."""
         own_id, led = self._cluster.broker.node_id, dict[tuple[str, int], int]()
         for topics in in_parts(list(self._cluster.image.topics.by_name.values()), _PER_STEP):
             for topic in topics:
                 led.update({(topic.name, i): p.leader for i, p in topic.partitions.items() if p.leader != own_id})
             yield
         starts = yield from self._cluster.offsets(led, EARLIEST)
-        ends = yield from self._cluster.offsets(led, LATEST)
+        ends = yield from self._cluster.offsets(starts, LATEST)
+        unread = led.keys() - ends.keys()
         for part in in_parts(ends.items(), _PER_STEP):
             for key, end in part:
                 name, _ = key
-                before, start = states.get(name, NOTHING), starts.get(key, end).offset
+                before, start = states.get(name, NOTHING), starts[key].offset
                 states[name] = before._replace(records=before.records + end.offset - start, end=before.end + end.offset)
             yield
-        for broker_id in {leader for leader in led.values() if leader >= 0}:
+        for broker_id in {led[key] for key in ends}:
             try:
                 sizes = yield from self._cluster.run(log_sizes(broker_id))
-            except KafkaError:
-                continue  # a broker that has just failed
+            except KafkaError:  # the broker has just failed
+                unread.update(key for key, leader in led.items() if leader == broker_id)
+                continue
             for replicas in in_parts(sizes.items(), _PER_STEP):
                 for (name, index), size in replicas:
                     if led.get((name, index)) == broker_id:
                         before = states.get(name, NOTHING)
                         states[name] = before._replace(size_bytes=before.size_bytes + size)
                 yield
+        return unread
 
     def _rate(self, name: str, state: TopicState) -> float | None:
         """Return a topic's records per second, or None until two snapshots contain the topic."""
@@ -178,12 +189,14 @@ class Topics:
             names.sort(key=key, reverse=is_descending)
         shown = [image[name] for name in names[offset : offset + limit]]
         last = yield from self._last_times(shown, snapshot)
-        return {
+        result = {
             "total": len(names),
             "all": len(image),
             "offset": offset,
             "topics": [self._row(topic, snapshot, last.get(topic.name)) for topic in shown],
         }
+        listed = set(names)
+        return with_warnings(result, _left_out({(name, index) for name, index in snapshot.unread if name in listed}))
 
     def _row(self, topic: TopicImage, snapshot: Snapshot, last_ms: int | None) -> Json:
         state = snapshot.topics.get(topic.name, NOTHING)
@@ -212,7 +225,9 @@ class Topics:
             known = self._last_records.get(topic.name)
             is_current = known is not None and known.end == state.end
             if state.records and not is_current:
-                wanted += [(topic.name, index) for index in topic.partitions]
+                wanted += [
+                    (topic.name, index) for index in topic.partitions if (topic.name, index) not in snapshot.unread
+                ]
                 if len(wanted) > _LAST_RECORDS_MAX:
                     break
         latest = yield from self._cluster.offsets(wanted, MAX_TIMESTAMP)
@@ -240,7 +255,7 @@ class Topics:
         indexes = sorted(topic.partitions)[offset : offset + limit]
         keys = [(topic.name, index) for index in indexes]
         starts = yield from self._cluster.offsets(keys, EARLIEST)
-        ends = yield from self._cluster.offsets(keys, LATEST)
+        ends = yield from self._cluster.offsets(starts, LATEST)
         rows = []
         for index, key in zip(indexes, keys, strict=True):
             partition = topic.partitions[index]
@@ -254,7 +269,9 @@ class Topics:
                     "end": ends[key].offset if key in ends else None,
                 }
             )
-        return {**self._row(topic, snapshot, last.get(topic.name)), "offset": offset, "rows": rows}
+        unread = {(name, index) for name, index in snapshot.unread if name == topic.name} | (keys - ends.keys())
+        result = {**self._row(topic, snapshot, last.get(topic.name)), "offset": offset, "rows": rows}
+        return with_warnings(result, _left_out(unread))
 
     def settings(self, parameters: Parameters) -> Json:
         """List all configs of a topic, overrides first."""

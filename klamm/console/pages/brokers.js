@@ -2,7 +2,7 @@
 
 import { address, api, change, useLive, useLoaded } from "./api.js";
 import { number, plural, size } from "./format.js";
-import { Check, CopyAs, Empty, Link, Problem, Search } from "./parts.js";
+import { Check, CopyAs, Empty, Link, Problem, Search, Warnings } from "./parts.js";
 import { curl, shell, tool } from "./snippets.js";
 import { html } from "./vendor/preact-htm.js";
 
@@ -25,7 +25,7 @@ export function BrokersPage() {
       <span>${plural(page.partitions, "partition")}</span>
       ${page.leaderless > 0 && html`<span class="bad">${number(page.leaderless)} without a leader</span>`}
     </p>`}
-    <${Problem} text=${problem || page?.problem} />
+    <${Problem} text=${problem || page?.problem} /><${Warnings} of=${page} />
     ${page?.nodes && html`<${Nodes} nodes=${page.nodes} controller=${page.controller} />`}`;
 }
 

@@ -2,7 +2,7 @@
 
 import { address, api, change, useLive } from "./api.js";
 import { duration, plural } from "./format.js";
-import { CopyAs, Empty, Link, Problem, Search } from "./parts.js";
+import { CopyAs, Empty, Link, Problem, Search, Warnings } from "./parts.js";
 import { curl } from "./snippets.js";
 import { html } from "./vendor/preact-htm.js";
 
@@ -19,7 +19,7 @@ export function ConnectionsPage({ parameters }) {
         onChange=${(text) => change("connections", parameters, { search: text })} />
       ${page && page.connections && html`<span class="dim">${plural(page.total, "connection")}, ${page.waiting} with waiting requests</span>`}
     </div>
-    <${Problem} text=${problem} />
+    <${Problem} text=${problem} /><${Warnings} of=${page} />
     ${page && page.rebalances && page.rebalances.map((each) => html`<${Rebalance} key=${each.group} rebalance=${each} />`)}
     ${page && page.connections && (page.connections.length
       ? html`<div class="scroll"><table class="connections">

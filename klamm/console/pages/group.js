@@ -3,7 +3,7 @@
 import { address, api, change, go, send, useLive } from "./api.js";
 import { duration, isUtc, lagText, number, plural } from "./format.js";
 import { State } from "./groups.js";
-import { CopyAs, Danger, Dialog, Empty, Link, Menu, Problem, Select, Tabs } from "./parts.js";
+import { CopyAs, Danger, Dialog, Empty, Link, Menu, Problem, Select, Tabs, Warnings } from "./parts.js";
 import { Rebalances } from "./rebalances.js";
 import { forGroup, forReset } from "./snippets.js";
 import { html, useEffect, useState } from "./vendor/preact-htm.js";
@@ -45,7 +45,7 @@ export function GroupPage({ parameters, cluster }) {
       ${group.assignor && html`<span>${group.assignor}</span>`}
       <span>coordinator ${group.coordinator}</span>
     </p>`}
-    <${Problem} text=${failure || problem} />
+    <${Problem} text=${failure || problem} /><${Warnings} of=${group} />
     <${Tabs} current=${tab} items=${[
       ["partitions", "Partitions", to("partitions")],
       ["members", "Members", to("members")],

@@ -2,7 +2,7 @@
 
 import { address, api, change, useLive } from "./api.js";
 import { lagText, number } from "./format.js";
-import { CopyAs, Empty, Link, Pager, Problem, Search } from "./parts.js";
+import { CopyAs, Empty, Link, Pager, Problem, Search, Warnings } from "./parts.js";
 import { curl, tool } from "./snippets.js";
 import { html } from "./vendor/preact-htm.js";
 
@@ -23,7 +23,7 @@ export function GroupsPage({ parameters, cluster }) {
       <${Search} value=${search} placeholder="Find a group"
         onChange=${(text) => change("groups", parameters, { search: text, offset: null })} />
     </div>
-    <${Problem} text=${problem || page?.warnings?.join(". ")} />
+    <${Problem} text=${problem} /><${Warnings} of=${page} />
     ${page && page.groups && (page.groups.length
       ? html`<${GroupTable} groups=${page.groups} />
         <${Pager} offset=${page.offset} shown=${page.groups.length} total=${page.total} step=${STEP}

@@ -1,6 +1,7 @@
 // Mistakes of applications that their requests show. The section is hidden while there are none.
 
 import { api, useLive } from "./api.js";
+import { Warnings } from "./parts.js";
 import { html } from "./vendor/preact-htm.js";
 
 export function Observations() {
@@ -9,5 +10,6 @@ export function Observations() {
   return html`<section class="notice observations" aria-label="Observations">
     <h2>Observations</h2>
     <ul>${page.observations.map(({ text }) => html`<li>${text}</li>`)}</ul>
+    <${Warnings} of=${page} />
   </section>`;
 }

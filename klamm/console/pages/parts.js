@@ -20,6 +20,9 @@ export const Ago = ({ ms }) => html`<time title=${exactTime(ms)}>${ms == null ? 
 
 export const Problem = ({ text }) => (text ? html`<p class="problem" role="alert">${text}</p>` : null);
 
+// What a response of the API leaves out.
+export const Warnings = ({ of }) => html`<${Problem} text=${of?.warnings?.join(". ")} />`;
+
 const NAMED_KINDS = ["bytes", "base64", "short", "int", "long", "float", "double"];
 
 // A number or bytes can look like a text, so they have the name of their kind.

@@ -3,7 +3,7 @@
 import { address, api, change, useLive } from "./api.js";
 import { duration } from "./format.js";
 import { eventText } from "./now.js";
-import { CopyAs, Empty, Link, Problem, Search, Time } from "./parts.js";
+import { CopyAs, Empty, Link, Problem, Search, Time, Warnings } from "./parts.js";
 import { curl } from "./snippets.js";
 import { html } from "./vendor/preact-htm.js";
 
@@ -61,9 +61,9 @@ export function Rebalances({ group }) {
   if (problem || !page) return html`<${Problem} text=${problem} />`;
   const found = rebalancesOf(page.events);
   if (!found.length) {
-    return html`<${Empty}>${group ? "This group has not" : "No group has"} rebalanced since the broker started.<//>`;
+    return html`<${Warnings} of=${page} /><${Empty}>${group ? "This group has not" : "No group has"} rebalanced since the broker started.<//>`;
   }
-  return html`<ol class="rebalances">${found.map((each) => html`<${Rebalance} key=${`${each.group} ${each.start}`} rebalance=${each} isNamed=${!group} />`)}</ol>`;
+  return html`<${Warnings} of=${page} /><ol class="rebalances">${found.map((each) => html`<${Rebalance} key=${`${each.group} ${each.start}`} rebalance=${each} isNamed=${!group} />`)}</ol>`;
 }
 
 function Rebalance({ rebalance, isNamed }) {

@@ -3,7 +3,7 @@
 import { address, api, change, go, send, useLive, useLoaded } from "./api.js";
 import { number, plural, rate, size } from "./format.js";
 import { GroupTable } from "./groups.js";
-import { Ago, Danger, Empty, Menu, Pager, Problem, Search, Tabs } from "./parts.js";
+import { Ago, Danger, Empty, Menu, Pager, Problem, Search, Tabs, Warnings } from "./parts.js";
 import { Produce } from "./produce.js";
 import { Records } from "./records.js";
 import { html, useState } from "./vendor/preact-htm.js";
@@ -49,7 +49,7 @@ export function TopicPage({ parameters, cluster }) {
       ${topic.rate != null && html`<span>${rate(topic.rate)} records/s</span>`}
       ${topic.records > 0 && html`<span>last record <${Ago} ms=${topic.last} /></span>`}
     </p>`}
-    <${Problem} text=${failure || problem} />
+    <${Problem} text=${failure || problem} /><${Warnings} of=${topic} />
     <${Tabs} current=${tab} items=${[
       ["records", "Records", to("records")],
       ["partitions", "Partitions", to("partitions")],
@@ -96,9 +96,9 @@ const Partitions = ({ topic, parameters }) => html`<div class="scroll"><table>
 function Groups({ name }) {
   const [[page], problem] = useLive([api("groups", { topic: name })], 3000);
   if (problem || !page) return html`<${Problem} text=${problem} />`;
-  return page.groups.length
+  return html`<${Warnings} of=${page} />${page.groups.length
     ? html`<${GroupTable} groups=${page.groups} />`
-    : html`<${Empty}>No group has committed offsets in this topic.<//>`;
+    : html`<${Empty}>No group has committed offsets in this topic.<//>`}`;
 }
 
 function Settings({ name }) {

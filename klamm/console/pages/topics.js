@@ -3,7 +3,7 @@
 import { address, api, change, go, send, useLive } from "./api.js";
 import { number, rate, size } from "./format.js";
 import { Observations } from "./observations.js";
-import { Ago, Check, CopyAs, Dialog, Empty, Link, Pager, Problem, Search, Sortable, Sparkline } from "./parts.js";
+import { Ago, Check, CopyAs, Dialog, Empty, Link, Pager, Problem, Search, Sortable, Sparkline, Warnings } from "./parts.js";
 import { forTopics } from "./snippets.js";
 import { html, useRef, useState } from "./vendor/preact-htm.js";
 
@@ -51,7 +51,7 @@ export function TopicsPage({ parameters, cluster }) {
       <${Search} value=${search} placeholder="Find a topic" onChange=${(text) => set({ search: text })} />
       <${Check} value=${Boolean(internal)} onChange=${(on) => set({ internal: on ? 1 : null })}>internal topics<//>
     </div>
-    <${Problem} text=${problem} />
+    <${Problem} text=${problem} /><${Warnings} of=${page} />
     ${page && page.topics && (page.topics.length
       ? html`<div class="scroll"><table>
           <thead><tr>
