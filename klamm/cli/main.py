@@ -252,6 +252,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
         codecs.register_error(_ESCAPE, _escape)
         sys.stdout.reconfigure(errors=_ESCAPE)
+    elif isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding == "ascii":
+        sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors)  # the C locale, in which bytes pass through
     if argv is None and (tool := tool_name(sys.argv[0])) is not None:
         return run_tool(tool, sys.argv[1:])
     arguments = _in_order(sys.argv[1:] if argv is None else argv) or ["--help"]
