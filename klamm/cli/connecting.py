@@ -20,6 +20,8 @@ SERVER_VARIABLE: Final = "KLAMM_BOOTSTRAP_SERVER"
 CONFIG_VARIABLE: Final = "KLAMM_COMMAND_CONFIG"
 PAUSE_S: Final = 0.1
 _SECONDS_MAX: Final = 1_000_000
+_DURATION_MAX_MS: Final = 10**17
+"""Far beyond 1970, but a time that is this long ago still fits into a request."""
 
 
 def add_server_argument(parser: argparse.ArgumentParser) -> None:
@@ -45,14 +47,25 @@ def access_of(args: argparse.Namespace) -> ClientSecurity:
 
 
 def seconds(text: str) -> float:
-    """Parse a command-line duration in seconds. Raises argparse.ArgumentTypeError."""
+    """Parse a number of seconds, or a duration such as 1m30s. Raises argparse.ArgumentTypeError."""
     try:
         value = float(text)
     except ValueError:
-        value = -1.0
+        duration_ms = duration_with_unit_ms(text)
+        value = -1.0 if duration_ms is None else duration_ms / 1000
     if not 0 <= value <= _SECONDS_MAX:
-        raise argparse.ArgumentTypeError(f"must be a number of seconds from 0 to {_SECONDS_MAX}, not {text!r}")
+        expected = f"a number of seconds from 0 to {_SECONDS_MAX}, or a duration such as 1m30s"
+        raise argparse.ArgumentTypeError(f"must be {expected}, not {text!r}")
     return value
+
+
+def duration_with_unit_ms(text: str) -> int | None:
+    """Parse a duration such as 1h30m, or return None. Upper case is refused, because 1M could be meant as a month."""
+    if not (text.islower() and text[-1].isalpha()):
+        return None
+    from klamm.system.durations import parse_duration_ms  # imports `decimal`, which most commands do not need
+
+    return parse_duration_ms(text, max_ms=_DURATION_MAX_MS)
 
 
 def parse_bootstrap(text: str) -> list[Address]:
@@ -79,6 +92,7 @@ def run_connected(args: argparse.Namespace, command: Callable[[Client, argparse.
 
     def connected() -> int:
         with open_client(parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout) as client:
+            client.on_warning = report
             return command(client, args) or 0
 
     return run_reporting(connected)

@@ -19,7 +19,7 @@ _JAVA_DURATION: Final = (
 )
 
 
-def parse_duration_ms(value: object) -> int | None:
+def parse_duration_ms(value: object, max_ms: int = _MAX_MS) -> int | None:
     """Convert seconds, a timedelta, or a string such as "1h30m" to milliseconds. Return None if it is invalid."""
     if isinstance(value, timedelta):
         total_ms = value / timedelta(milliseconds=1)
@@ -34,7 +34,7 @@ def parse_duration_ms(value: object) -> int | None:
         total_ms = sum(float(number) * _UNITS_MS[unit] for number, unit in re.findall(_PART, text))
     else:
         return None
-    return round(total_ms) if 0 <= total_ms <= _MAX_MS else None
+    return round(total_ms) if 0 <= total_ms <= max_ms else None
 
 
 def parse_java_duration_ms(text: str) -> int | None:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli.connecting import add_server_argument, report, run_connected, seconds
+from klamm.cli.connecting import add_server_argument, duration_with_unit_ms, report, run_connected, seconds
 from klamm.client.blocking import Client, ConnectionFailed
 from klamm.client.offsets import Position
 from klamm.client.operation import Denied
@@ -27,17 +27,19 @@ Row = dict[str, Any]
 
 EXIT_STATUS: Final = "exit status: 0 done, 1 the cluster refused it, 2 invalid arguments or no broker responds"
 POSITIONS: Final = (
-    "start, end, an offset, a time (2026-12-24T18:00Z, or @ and ms since 1970), or an age (30s, 5m, 2h, 7d)"
+    "start, end, an offset, a time (2026-12-24T18:00Z, or @ and ms since 1970), or an age (30s, 1h30m, 7d)"
 )
 DRY_RUN: Final = "this is a dry run: nothing is changed"
 REGISTRY_VARIABLE: Final = "KLAMM_REGISTRY"
 AUTO_REGISTRY: Final = "auto"
-_UNITS_MS: Final = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000}
+_NEGATIVE_VALUE: Final = re.compile(r"-\.?\d")
+"""The start of a value such as -1h. Before Python 3.14, argparse takes it for an option unless it is a plain number."""
 
 
 def add_command(parser: argparse.ArgumentParser, function: Command, json_help: str = "print JSON") -> None:
     """Add the connection options to `parser`, and register `function` to be called with a connected client."""
     parser.set_defaults(function=function)
+    parser._negative_number_matcher = _NEGATIVE_VALUE
     add_server_argument(parser)
     parser.add_argument("--json", action="store_true", help=json_help)
     parser.add_argument(
@@ -156,8 +158,9 @@ def position(text: str) -> Position:
         if number[1] == "@":
             return Position("time", int(number[2]))
         return Position("shift" if number[1] else "offset", int(text))
-    if age := re.fullmatch("([0-9]{1,9})([smhd])", text):
-        return Position("time", now_ms() - int(age[1]) * _UNITS_MS[age[2]])
+    age_ms = duration_with_unit_ms(text.removeprefix("-"))  # -1h is another way to write "an hour ago"
+    if age_ms is not None:
+        return Position("time", now_ms() - age_ms)
     try:
         return Position("time", parse_time(text))
     except (ValueError, OverflowError):

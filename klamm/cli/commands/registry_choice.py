@@ -9,6 +9,7 @@ from klamm.cli.commands.registry_client import RegistryClient
 from klamm.cli.commands.registry_hints import find_registry, is_confirmed
 from klamm.cli.connecting import access_of, open_client, parse_bootstrap
 from klamm.client.blocking import Unreachable
+from klamm.client.registry_lookup import may_ask_for_registry
 
 
 def connect_registry(url: str, args: argparse.Namespace) -> RegistryClient:
@@ -23,6 +24,9 @@ def _brokers_registry(args: argparse.Namespace) -> str:
     try:
         with open_client(parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout) as client:
             registry = find_registry(client)
+            if registry is None and not client.run(may_ask_for_registry()):
+                reason = "asking the broker for its Schema Registry needs DESCRIBE_CONFIGS on the cluster"
+                raise ValueError(f"{reason}: pass --registry URL")
     except Unreachable as error:
         raise ValueError(f"pass --registry URL, because no broker responds that could name one: {error}") from None
     if registry is None:

@@ -150,6 +150,10 @@ def _alter_config(client: Client, args: argparse.Namespace) -> int:
     changes = [*dict(args.set).items(), *dict.fromkeys(deleted).items()]
     if not changes:
         raise ValueError("alter-config requires --set KEY=VALUE or --delete KEY")
+    for entry in deleted:
+        name, equals, _ = entry.partition("=")
+        if equals:  # a broker would accept it, and delete nothing
+            raise ValueError(f"--delete takes a name without a value: pass --delete {name}, or use --set")
     _warn_of_misspelled_settings(deleted)
 
     def alter(name: str) -> Row:

@@ -9,9 +9,11 @@ from collections.abc import Sequence
 from itertools import zip_longest
 from typing import Final
 
+from klamm.cli.connecting import report
 from klamm.cli.kafka_tools.client_configs import Entities, alter_clients, describe_clients
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
 from klamm.client.blocking import Client
+from klamm.client.completeness import warn_of_down_brokers
 from klamm.client.configs import (
     BROKER,
     BROKER_DEFAULT_SOURCE,
@@ -133,6 +135,9 @@ def _changes(args: argparse.Namespace) -> tuple[dict[str, str], list[str]]:
         if entry.strip():
             added[key.strip()] = re.sub(r"^\[(.*)\]$", r"\1", value.strip())
     deleted = [key.strip() for key in (args.delete_config or "").split(",") if key.strip()]
+    for name, equals, _ in (key.partition("=") for key in deleted):
+        if equals:  # Kafka's tool passes it on too
+            report(f"--delete-config takes names without values, so {name} is not deleted")
     return added, deleted
 
 
@@ -142,6 +147,8 @@ def _describe(client: Client, kind: str, entity: str | None, *, show_all: bool) 
         known = sorted(topic.name for topic in client.run(list_topics()))
     else:
         known = [*(str(broker.node_id) for broker in client.metadata().brokers), ""]
+        if entity not in known:  # all brokers, or one that is down or does not exist
+            client.run(warn_of_down_brokers())
     if entity is not None and entity not in known:
         print(f"The {kind[:-1]} '{entity}' doesn't exist and doesn't have dynamic config.")
         return
