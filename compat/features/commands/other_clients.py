@@ -9,6 +9,7 @@ from compat.harness.waiting import wait_until
 from klamm.client.blocking import Client
 from klamm.client.operation import ANY_BROKER, Operation, Send, check
 from klamm.client.routing import COORDINATOR_MOVED, send_to_coordinator
+from klamm.client.sasl_login import Login
 from klamm.kproto import errors
 from klamm.kproto.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 from klamm.kproto.messages.end_txn import EndTxnRequest
@@ -51,7 +52,7 @@ def write_transaction(server: str, name: str, topic: str, values: list[bytes], c
             accepted(EndTxnRequest(transactional_id=name, committed=commit, **identity))
 
 
-def join_group(server: str, group_type: str, group_id: str, topic: str) -> None:
+def join_group(server: str, group_type: str, group_id: str, topic: str, login: Login | None = None) -> None:
     """Join as the member `member`, and wait for its partitions. It stays until it leaves or its session ends."""
     request = _heartbeat(group_type, group_id, 0)
     if group_type == "streams":
@@ -76,12 +77,12 @@ def join_group(server: str, group_type: str, group_id: str, topic: str) -> None:
             return bool(response.active_tasks)
         return bool(response.assignment and response.assignment.topic_partitions)
 
-    with Client([server], time, client_id="other") as client:
+    with Client([server], time, client_id="other", login=login) as client:
         wait_until(is_assigned)
 
 
-def leave_group(server: str, group_type: str, group_id: str) -> None:
-    with Client([server], time) as client:
+def leave_group(server: str, group_type: str, group_id: str, login: Login | None = None) -> None:
+    with Client([server], time, login=login) as client:
         client.run(send_to_coordinator(group_id, _heartbeat(group_type, group_id, -1)))
 
 

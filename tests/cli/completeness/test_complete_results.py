@@ -1,0 +1,100 @@
+"""A result is the same as on a healthy cluster, or comes with a warning or an error within the timeout."""
+
+import argparse
+import inspect
+import json
+import re
+
+import pytest
+
+from klamm.cli import main
+from klamm.cli.kafka_tools import TOOLS
+from klamm.console import api
+from tests.cli.completeness.readings import NOT_READING, READINGS
+from tests.cli.completeness.troubles import LATE, SAME, SAYS_SO, SILENT, Trouble, judge, open_shop, verdict
+
+INTERNAL_TOPICS = ["__consumer_offsets", "__share_group_state", "__transaction_state", "_schemas"]
+TROUBLES = [
+    *(Trouble(action, broker) for action in ("stop", "pause") for broker in (1, 2, 3)),
+    *(Trouble("stop", 3, offline=topic) for topic in ["orders", *INTERNAL_TOPICS]),
+    Trouble("pause", 3, is_fenced=False),
+]
+LANDING = [("orders offline", True), ("__consumer_offsets offline", False), ("__share_group_state offline", False)]
+MAY_NOT_CHECK = re.compile(r"klamm: groups may be missing, because broker \d is down, and this user may not check .*")
+"""An ordinary user cannot find out whether a broker had the only replica of a coordinator's partition."""
+USER_SPECIFIC = r'(?m:^_schemas\n)|"user":"[^"]*"'
+"""Kafka hides the topic `_schemas` from an ordinary user, and the console's page of ACLs names the user."""
+
+
+def case(trouble, is_admin):
+    marks = []
+    if not trouble.is_fenced:
+        marks = [pytest.mark.soak("the brokers wait for their own timeouts in many of the readings")]
+    elif (str(trouble), is_admin) not in LANDING:
+        marks = [pytest.mark.only_in_all("other cases run the same readings, with another broker, topic or user")]
+    return pytest.param(trouble, is_admin, id=f"{trouble}, {'admin' if is_admin else 'ordinary user'}", marks=marks)
+
+
+@pytest.fixture
+def shop(tmp_path):
+    with open_shop(tmp_path) as opened:
+        yield opened
+
+
+@pytest.mark.parametrize(
+    ("trouble", "is_admin"), [case(trouble, is_admin) for trouble in TROUBLES for is_admin in (True, False)]
+)
+def test_results_after_a_failure(shop, trouble, is_admin):
+    wrong = {}
+    for reading, (outcome, result) in judge(shop, trouble, READINGS, is_admin=is_admin).items():
+        if outcome in (SILENT, LATE):
+            wrong[reading.line] = outcome, result
+        elif reading.is_about_brokers:
+            if not result.complaint and trouble.is_fenced:
+                wrong[reading.line] = "does not say that a broker is missing", result
+        elif outcome == SAYS_SO and not trouble.hides_data and not MAY_NOT_CHECK.fullmatch(result.complaint):
+            wrong[reading.line] = "warns although other brokers have taken over", result
+    assert not wrong
+
+
+def test_an_ordinary_user_gets_the_same_result_or_an_error_and_nothing_hidden(shop, tmp_path):
+    hidden = {"type": "record", "name": "Pay", "fields": [{"name": "bonus_cents", "type": "int"}]}
+    commands = [reading for reading in READINGS if not reading.is_route]
+    routes = [reading for reading in READINGS if reading.is_route]
+    # An administrator of the commands would see the hidden topic and group. The console shows their names to all users.
+    expected = {reading: shop.read(reading, is_admin=True) for reading in commands}
+    shop.rewind_reader()
+    shop.cluster.create_topic("salaries")
+    (tmp_path / "pay.avsc").write_text(json.dumps(hidden))
+    shop.change(f"schemas register salaries-value {tmp_path / 'pay.avsc'} --registry {{registry}}")
+    shop.cluster.seek("payroll", "salaries", to=0)
+    expected |= {reading: shop.read(reading, is_admin=True) for reading in routes}
+
+    for reading in READINGS:
+        result = shop.read(reading, is_admin=False)
+        assert not re.search("bonus_cents" if reading.is_route else "salaries|payroll", str(result)), reading
+        masked = reading._replace(volatile="|".join(filter(None, [reading.volatile, USER_SPECIFIC])))
+        assert verdict(masked, expected[reading], result) in (SAME, SAYS_SO), (reading, result)
+    for path in "/api/topic/schemas?name=salaries", "/api/live?watch=/api/topic/schemas%3Fname%3Dsalaries":
+        assert "bonus_cents" in shop.route(path, "admin").output
+        assert "needs the right to READ on TOPIC _schemas" in shop.route(path, "bob").complaint
+    assert "needs DESCRIBE_CONFIGS on the cluster" in shop.command("schemas list --registry auto", "alice").complaint
+    shop.change("acls create --allow-principal bob --topic _schemas --operation read")
+    assert "bonus_cents" in shop.route("/api/topic/schemas?name=salaries", "bob").output
+
+
+def subcommands_of(name):
+    def choices(parser):
+        actions = [action for action in parser._actions if isinstance(action, argparse._SubParsersAction)]
+        return actions[0].choices if actions else {}
+
+    return {parser.prog.removeprefix("klamm ") for parser in choices(choices(main.parser(name))[name]).values()}
+
+
+def test_every_command_and_route_is_judged_or_known_not_to_read():
+    exempt = {name for names in NOT_READING.values() for name in names}
+    names = {*TOOLS, *re.findall(r'"(/api/[a-z/]+)"', inspect.getsource(api))}
+    for command in main.COMMANDS:
+        names |= {command} if command in exempt else subcommands_of(command) or {command}
+    judged = {name for name in names if any(re.match(f"{name}($|[ ?])", reading.line) for reading in READINGS)}
+    assert names - judged == exempt
