@@ -126,6 +126,8 @@ class Client:
         self.on_warning: Callable[[str], object] | None = None
         """Called with each distinct warning: what a result leaves out, or that a request is retried after a timeout."""
         self._warnings: set[str] = set()
+        self._opener: Client | None = None
+        """The client whose `Unobserved` operation this one runs."""
         self._timeout_message = ""
         """The error of the last requests, if one of them has timed out."""
         self._any_connection()
@@ -182,6 +184,7 @@ class Client:
                 return self._clock.monotonic() * 1000
             case Unobserved():
                 with self.for_lookups(self._timeout_s, self.retry_s) as client:
+                    client._opener = self._opener or self
                     return client.run(effect.operation)
             case Offload():
                 return effect.function()
@@ -198,7 +201,7 @@ class Client:
         if pause_ms is None:
             return False
         if self._timeout_message:  # the user's timeout is over, but another broker may take over
-            self._warn(f"{self._timeout_message}; trying again")
+            (self._opener or self)._warn(f"{self._timeout_message}; trying again")
         self._forget()
         self._clock.sleep(pause_ms / 1000)
         return True

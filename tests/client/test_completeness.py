@@ -10,6 +10,7 @@ from klamm.client import groups, users
 from klamm.client.blocking import Client, Unreachable
 from klamm.client.consumer import Consumer
 from klamm.client.offsets import LATEST, Position, list_offsets
+from klamm.client.operation import unobserved
 from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import KafkaError
 from klamm.testing import Cluster
@@ -67,17 +68,18 @@ def test_a_slow_bootstrap_server_gets_the_whole_timeout_if_no_other_responds(clu
             timeouts_of_connections(servers, port, needed_s=1000)
 
 
-def test_a_retry_after_a_timeout_is_announced(client, warnings):
-    client.run(list_offsets([("orders", 0)], LATEST))
+@pytest.mark.parametrize("is_observed", [True, False])
+def test_a_retry_after_a_timeout_is_announced(client, warnings, is_observed):
+    listing = list_offsets([("orders", 0)], LATEST)
     client.retry_s, failures, receive = 30, [TimeoutError()], WireClient.receive
 
-    def receive_late(connection, *arguments):
-        if failures:
+    def receive_late(connection, response_class, *arguments):
+        if failures and response_class.__name__ == "ListOffsetsResponse":
             raise failures.pop()
-        return receive(connection, *arguments)
+        return receive(connection, response_class, *arguments)
 
     with patch.object(WireClient, "receive", receive_late):
-        assert client.run(list_offsets([("orders", 0)], LATEST))["orders", 0].offset == 1
+        assert client.run(listing if is_observed else unobserved(listing))["orders", 0].offset == 1
     assert warnings == [f"the connection to {client.server} failed: no response in time; trying again"]
 
 
