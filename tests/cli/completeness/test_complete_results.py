@@ -28,8 +28,9 @@ USER_SPECIFIC = r'(?m:^_schemas\n)|"user":"[^"]*"'
 
 def case(trouble, is_admin):
     marks = []
-    if not trouble.is_fenced:
-        marks = [pytest.mark.soak("the brokers wait for their own timeouts in many of the readings")]
+    if trouble.offline == "_schemas" or not trouble.is_fenced:
+        reason = "the brokers wait for their own timeouts in many of the readings"
+        marks = [pytest.mark.soak(reason), pytest.mark.timeout(900)]
     elif (str(trouble), is_admin) not in LANDING:
         marks = [pytest.mark.only_in_all("other cases run the same readings, with another broker, topic or user")]
     return pytest.param(trouble, is_admin, id=f"{trouble}, {'admin' if is_admin else 'ordinary user'}", marks=marks)

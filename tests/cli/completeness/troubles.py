@@ -212,6 +212,8 @@ def open_shop(folder):
         # No setting shortens these waits, and the readings would sit through dozens of them.
         stack.enter_context(patch("klamm.server.cluster_client._RETRIES_MS", 500))
         stack.enter_context(patch("klamm.console.cluster._TIMEOUT_MS", 3000))
+        # The console would still show the observations from before the failure.
+        stack.enter_context(patch("klamm.console.observations._KEPT_FACTOR", 0))
         cluster = Cluster(brokers=3, controllers=1, secure="scram,acl", http=True, process=False, **declared)
         shop = Shop(stack.enter_context(cluster), folder)
         shop.fill()
