@@ -52,6 +52,7 @@ COMMANDS = [
     Reading("schemas list --registry {registry}"),
     Reading("schemas show payments-value --registry {registry}"),
     Reading("schemas check payments-value {schema_file} --registry {registry}"),
+    Reading("schemas level payments-value --registry {registry}"),
     Reading("acls list"),
     Reading("acls delete --topic orders --dry-run"),
     Reading("users list"),
@@ -108,7 +109,8 @@ READINGS = [*COMMANDS, *ROUTES, COMMITTING]
 NOT_READING = {
     "changes the cluster": [
         "produce", "topics create", "topics alter-config", "topics add-partitions", "topics delete",
-        "groups delete-offsets", "groups delete", "schemas register", "acls create", "users create", "users update",
+        "groups delete-offsets", "groups delete", "schemas register", "schemas delete",
+        "acls create", "users create", "users update",
         "users delete", "quotas set", "quotas delete", "cluster restart", "cluster hand-over", "kafka-console-producer",
         "/api/records/encode", "/api/records/copy", "/api/topic/delete", "/api/topic/empty", "/api/topic/recreate",
         "/api/topic/partitions", "/api/group/offsets", "/api/group/forget", "/api/group/delete", "/api/acls/delete",
