@@ -82,6 +82,8 @@ _EPILOG: Final = """\
 address, or -b HOST:PORT, or the variable KLAMM_BOOTSTRAP_SERVER.
 See 'klamm COMMAND --help' for the options."""
 _OPTION: Final = re.compile(r"(?P<name>--[^=\s]+|-[A-Za-z])=?(?P<value>.*)", re.DOTALL)
+_LIKE_LONG_OPTION: Final = re.compile(r"-[a-z-]{4,}")
+"""Matches `-password`, which is read as `-p assword`, so that the password is left over."""
 _ESCAPE: Final = "klamm-escape"
 _OWN_ESCAPING: Final = ("start", "embed", "cluster", "explore", "compat")
 """The commands that draw on standard output or print only ASCII there. All others get control characters escaped."""
@@ -101,6 +103,10 @@ class _Parser(argparse.ArgumentParser):
         parsed, rest = super().parse_known_args(args, namespace)
         if unknown := [option for word in rest if (option := _OPTION.match(word))]:
             self._fail(f"unrecognized arguments: {' '.join(option['name'] for option in unknown)}")
+        if rest and (joined := next((word for word in self._words if _LIKE_LONG_OPTION.fullmatch(word)), None)):
+            self._fail(
+                f"too many arguments: {joined[:2]} has taken the rest of its word; a long option needs two dashes"
+            )
         return parsed, rest
 
     def format_help(self) -> str:

@@ -86,12 +86,13 @@ class RecordCursor:
     Both raise InvalidRecord only when they reach the malformed record, so the caller gets all records before it.
     """
 
-    __slots__ = ("_bases", "_count", "_data", "position", "records_left")
+    __slots__ = ("_bases", "_count", "_data", "headers_max", "position", "records_left")
 
     def __init__(self, data: bytes, count: int, bases: RecordBases) -> None:
         self._data = data
         self._count = count
         self._bases = bases
+        self.headers_max = HEADERS_MAX
         self.position = 0
         self.records_left = count
 
@@ -109,9 +110,9 @@ class RecordCursor:
         decode = native.c.decode_records if native.IS_ON else decode_records_in_python
         count = min(count_max, self.records_left)
         records, position = decode(self._data, self.position, count, size_bytes, self._bases, Record)
-        if not records:
-            _decode_record(self._data, self.position, self._bases, Record)  # raises the error that names the cause
-            raise AssertionError("a valid record was not decoded")
+        if not records:  # this raises the error that names the cause, unless `headers_max` has been raised
+            record, position = _decode_record(self._data, self.position, self._bases, Record, self.headers_max)
+            records = [record]
         extra_bytes = len(self._data) - position
         if len(records) == self.records_left and extra_bytes:  # Kafka counts the last record as malformed
             if len(records) == 1:
@@ -141,7 +142,9 @@ def decode_records_in_python(
     return records, position
 
 
-def _decode_record(data: bytes, start: int, bases: RecordBases, record_class: type[Record]) -> tuple[Record, int]:
+def _decode_record(
+    data: bytes, start: int, bases: RecordBases, record_class: type[Record], headers_max: int = HEADERS_MAX
+) -> tuple[Record, int]:
     """Return the record at `start`, and the position after it. Raises InvalidRecord."""
     try:
         length, attributes_at = read_varint(data, start)
@@ -152,7 +155,7 @@ def _decode_record(data: bytes, start: int, bases: RecordBases, record_class: ty
         offset_delta, position = read_varint(data, position)
         key, position = _decode_bytes(data, position)
         value, position = _decode_bytes(data, position)
-        headers, position = _decode_headers(data, position, end)
+        headers, position = _decode_headers(data, position, end, headers_max)
     except (IndexError, ValueError) as error:
         raise InvalidRecord(f"truncated record or invalid number: {error}") from None
     if position != end:
@@ -174,14 +177,14 @@ def _decode_bytes(data: bytes, position: int) -> tuple[bytes | None, int]:
     return data[start : start + length], start + length
 
 
-def _decode_headers(data: bytes, position: int, record_end: int) -> tuple[Headers, int]:
+def _decode_headers(data: bytes, position: int, record_end: int, headers_max: int) -> tuple[Headers, int]:
     count, position = read_varint(data, position)
     if count == 0:
         return (), position
     if not 0 < count <= record_end - position:  # a header has at least two bytes; Kafka assumes one
         raise InvalidRecord(f"{count} headers, but only {record_end - position} bytes are left in the record")
-    if count > HEADERS_MAX:
-        raise InvalidRecord(f"a record has {count:,} headers, but klamm decodes at most {HEADERS_MAX:,}")
+    if count > headers_max:
+        raise InvalidRecord(f"a record has {count:,} headers, but klamm decodes at most {headers_max:,}")
     headers = []
     for _ in range(count):
         name, position = _decode_bytes(data, position)

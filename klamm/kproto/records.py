@@ -51,13 +51,13 @@ from klamm.kproto.batch_header import BatchHeader as BatchHeader
 from klamm.kproto.batch_header import add_sequence as add_sequence
 from klamm.kproto.batch_header import complete_headers as complete_headers
 from klamm.kproto.batch_header import read_header as read_header
+from klamm.kproto.record_encoding import HEADERS_MAX, RecordBases, encode_records
 from klamm.kproto.record_encoding import NO_SEQUENCE as NO_SEQUENCE
 from klamm.kproto.record_encoding import NO_TIMESTAMP as NO_TIMESTAMP
 from klamm.kproto.record_encoding import CorruptBatch as CorruptBatch
 from klamm.kproto.record_encoding import Headers as Headers
 from klamm.kproto.record_encoding import InvalidRecord as InvalidRecord
 from klamm.kproto.record_encoding import Record as Record
-from klamm.kproto.record_encoding import RecordBases, encode_records
 from klamm.kproto.record_encoding import RecordCursor as RecordCursor
 from klamm.kproto.varint import VARINT
 
@@ -240,7 +240,9 @@ def with_payload(batch: Batch, data: RecordBytes, compression: int, compression_
     return built
 
 
-def iter_records(batch: Batch, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES_MAX) -> Iterator[Record]:
+def iter_records(
+    batch: Batch, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BYTES_MAX, headers_max: int = HEADERS_MAX
+) -> Iterator[Record]:
     """Yield the records of `batch`, including control records, with absolute offsets and effective timestamps.
 
     The batch is decompressed when the first record is requested. Corruption raises InvalidRecord or CompressionError.
@@ -257,6 +259,7 @@ def iter_records(batch: Batch, size_bytes_max: int = codecs.DECOMPRESSED_SIZE_BY
     if batch.count == 0:
         return
     cursor = cursor_over(batch, payload(batch, size_bytes_max))
+    cursor.headers_max = headers_max
     if batch.compression:
         yield from list(cursor)
     else:

@@ -79,7 +79,7 @@ def parse_filter(text: str) -> RecordFilter | None:
     test = _any(list(_compiled_alternatives(alternatives, facts)))
     doubts = list(dict.fromkeys(islice(doubts_about(terms, alternatives), _DOUBTS_MAX)))
     with_fields = frozenset(_name_of(term) for term in terms if term.field != _name_of(term))
-    unlike_longs = frozenset(map(_part_unlike_long, chain.from_iterable(alternatives)))
+    unlike_longs = frozenset(part for term in chain.from_iterable(alternatives) for part in _parts_unlike_long(term))
     return RecordFilter(test, _required_words(alternatives), doubts, facts, with_fields, unlike_longs)
 
 
@@ -88,16 +88,18 @@ def _name_of(term: Term) -> str:
     return term.field.partition(".")[0].partition("[")[0]
 
 
-def _part_unlike_long(term: Term) -> str:
-    """Return the part that a term does not expect to be a large long, or "".
+def _parts_unlike_long(term: Term) -> tuple[str, ...]:
+    """Return the parts that a term does not expect to be a large long.
 
-    A search without a field also reads the value. If that has no schema, the key is unlikely to have one.
+    With a schema id, 8 bytes leave room for a number of up to seven digits, or for two letters. A search without a
+    field for anything else hardly means such a key.
     """
-    if not term.field:
-        return VALUE
     number = _number(term.text)
-    fits_long = term.is_null_comparison or (number is not None and number >= _LONG_LIKE_ID_MIN)
-    return "" if fits_long else term.field
+    is_large = number is not None and number >= _LONG_LIKE_ID_MIN
+    if term.field:
+        return () if is_large or term.is_null_comparison else (term.field,)
+    fits_beside_id = len(term.text) <= 2 or (number is not None and not is_large)
+    return (KEY, VALUE) if fits_beside_id else (VALUE,)
 
 
 def _compiled_alternatives(alternatives: list[list[Term]], facts: FilterFacts) -> Iterator[RecordPredicate]:

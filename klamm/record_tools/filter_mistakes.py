@@ -106,8 +106,10 @@ def doubts_about(terms: list[Term], alternatives: list[list[Term]]) -> Iterator[
         if term.is_word and term.text.startswith("(") and ")" not in term.text and following.field:
             yield _doubt(term.text, "Parentheses do not group terms")
         is_field = term.is_word and following.is_keyword("is") and _INNER_FIELD.fullmatch(term.text)
-        if is_field and any(each.is_keyword("null") for each in terms[index + 2 : index + 4]):  # `value.@id is null`
-            yield _doubt(term.text, f"To require a value in this field, write {has_value_form(term.text[:50])}")
+        is_part = term.is_keyword("key", "value") and following.is_keyword("is") and index == 0  # not "the key is null"
+        ending = " ".join(each.source for each in terms[index + 2 : index + 4])
+        if (is_field or is_part) and (test := re.match(r"(?i)(not )?null(?!\S)", ending)):
+            yield _doubt(term.text, f"To test it for null, write {_null_test(term.text[:50], is_null=not test[1])}")
     for term in chain.from_iterable(alternatives):
         if term.field == "timestamp" and re.fullmatch("1[0-9]{9}", term.text):
             yield f"`{term.source[:50]}` compares milliseconds since 1970. Seconds need three more zeros"
@@ -118,6 +120,13 @@ def doubts_about(terms: list[Term], alternatives: list[list[Term]]) -> Iterator[
     for first, *rest in _parenthesized(terms):
         if first.field or any(each.is_keyword(*AND) for each in rest):  # `value:(timed out)`, `(rock and roll)`
             yield _doubt(" ".join([first.text, *(each.source for each in rest)]), "Parentheses do not group terms")
+
+
+def _null_test(field: str, *, is_null: bool) -> str:
+    """Write `is null` or `is not null` for a field after which these are plain text, such as `value` or `value.@id`."""
+    if field.lower() in ("key", "value"):
+        return f"{field.lower()}{'=' if is_null else '!='}null"
+    return has_value_form(field, is_negated=is_null)
 
 
 def _doubt(text: str, advice: str) -> str:

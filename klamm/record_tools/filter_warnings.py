@@ -44,7 +44,11 @@ def judge(facts: FilterFacts, stage: Stage, warned: Container[str] = ()) -> list
     """Return the warnings that the facts justify at this stage: one for each subject that is not in `warned`."""
     doubts = []
     if facts.first_undecoded:
-        advice = "" if facts.has_registry else ". If it has a schema, pass --registry to klamm"
+        advice = ""
+        if facts.has_proto_file:
+            advice = ". Check that the .proto file and the message fit this record"
+        elif not facts.has_registry:
+            advice = ". If it has a schema, pass --registry to klamm"
         doubts.append(Doubt("undecoded", f"the filter could not decode {facts.first_undecoded}{advice}"))
     for each in facts.terms:
         subject = f"absent {each.term.field}"

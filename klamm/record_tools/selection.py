@@ -51,6 +51,7 @@ class Selection:
         self._surveys_left = _SURVEYED_RECORDS
         if record_filter is not None:
             record_filter.facts.has_registry = decoders.schemas.has_registry
+            record_filter.facts.has_proto_file = bool(decoders.schemas.plain_forms)
             for text in record_filter.doubts:
                 self._warn(text)
 

@@ -172,3 +172,4 @@ class FilterFacts:
         self.first_undecoded = ""
         """The place of the first record that the filter needed, but whose schema it could not apply."""
         self.has_registry = False
+        self.has_proto_file = False

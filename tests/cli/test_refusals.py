@@ -52,11 +52,12 @@ def test_a_taken_port_names_its_option(tmp_path, options):
     [
         "users create alice --pasword hunter2", "users create --pasword=hunter2 alice", "--pasword hunter2 users list",
         "users --pasword hunter2 create alice", "consume t --f=hunter2", "consume t -Xhunter2",
-        "start --confg ssl.key.password=hunter2",
+        "start --confg ssl.key.password=hunter2", "users create alice -pasword hunter2",
     ],
 )  # fmt: skip
 def test_an_unknown_option_is_named_without_its_value(command, capsys):
     with pytest.raises(SystemExit, match="2"):
         main(command.split())
     message, option = capsys.readouterr().err, next(word for word in command.split() if word.startswith("-"))
-    assert "hunter2" not in message and f" {option.partition('=')[0].removesuffix('hunter2')}" in message
+    name = option.partition("=")[0] if option.startswith("--") else option[:2]
+    assert "hunter2" not in message and f" {name}" in message

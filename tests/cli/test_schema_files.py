@@ -25,6 +25,7 @@ AVRO = {
     "shop/people/customer.avsc": record("crm.Customer", home="geo.Address"),
     "common/postal.avsc": record("geo.Address", country=COUNTRY),
     "shop/target/stale.avsc": record("crm.Customer", stale="int"),
+    "shop/legacy.avsc": record("crm.Legacy", buyer=record("crm.Customer", stale="int")),
     "shop/notes.avsc": "not a schema",
 }
 JSON = {

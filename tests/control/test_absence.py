@@ -228,6 +228,16 @@ def test_a_predicate_on_a_topic_with_other_records(cluster, count, too_early):
     assert ["with a predicate" in text for text in texts] == [True] * too_early
 
 
+def test_a_busy_partition_does_not_hide_a_late_record_in_another(cluster):
+    cluster.records("orders-dlq", where={"value": "tea"}, count=0)
+    deliver(cluster, partition=1)
+    with producer_of(cluster) as producer:
+        for _ in range(2000):
+            producer.produce("orders-dlq", "milk", partition=0)
+    with pytest.warns(KlammWarning, match=EARLY):
+        cluster.recheck()
+
+
 def test_polling_with_a_predicate_leaves_one_check(cluster):
     for _ in range(3):
         produce(cluster, "orders", "tea")

@@ -173,6 +173,13 @@ def test_is_null_remains_a_search_where_it_was_one():
     assert search("value.@id is null", records)[0] == [1]
 
 
+@pytest.mark.parametrize("text", ["value is null", "value is not null", "value.@id is null", "value.@id is not null"])
+def test_the_advice_for_a_test_of_null_selects_what_was_meant(text):
+    records = records_of([b'{"@id": 1}', None])
+    warning = search(text, records)[1].warnings[0]
+    assert search(warning.rpartition("write ")[2], records)[0] == ([0] if "not" in text else [1])
+
+
 def test_a_timestamp_is_compared_with_a_time():
     midnight = int(datetime(2026, 12, 24, tzinfo=UTC).timestamp() * 1000)
     records = [Consumed(("t", 0), Record(n, midnight + n - 1, None, None), False) for n in range(3)]
@@ -205,6 +212,8 @@ def test_a_word_finds_what_a_field_finds(extra, start, is_escaped):
         ("timeout", LONG, b"x", 500, True),
         ("key.id=7", LONG, b"x", 200, True),
         ("key!=20000", LONG, b"x", None, True),  # Avro's long 20,000 has 8 bytes with its schema id
+        ("100000", LONG, b"x", None, True),
+        ("NO", LONG, b"x", None, True),
         ("timeout", None, LONG, None, True),
         ("timeout", LONG + b"x", b"x", None, True),
     ],

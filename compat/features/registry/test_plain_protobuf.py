@@ -108,6 +108,19 @@ def test_a_dump_gives_the_same_bytes_even_with_unknown_fields_and_broken_data(cl
     assert stored(cluster, "other") == values
 
 
+def test_the_only_message_of_a_file_needs_no_name(cluster):
+    money = "--value-proto protos/common/money.proto"
+    run(f"produce orders {money}", '{"cents": 5}')
+    run(f"produce other --json {money}", run(f"consume orders -e --json {money}"))
+    assert stored(cluster, "other") == stored(cluster, "orders") == [b"\x08\x05"]
+    run(f"produce other --json {money}", '{"value": {}, "value_schema": {"message": "shop.Id"}}', 2, "has only")
+
+
+def test_an_unknown_field_of_an_inner_message_gets_a_warning(cluster):
+    cluster.produce("orders", encoded('items { sku: "a" }').replace(b"\x0a\x01a", b"\x7a\x01a"))
+    run(f"consume orders -e {ORDER}", warning="field number 15 is not in shop.Order.Item")
+
+
 def test_the_wrong_message_and_other_data_get_a_warning(cluster):
     cluster.produce("orders", encoded('name: "tea" total { cents: 5 }'))
     run("consume orders -e --value-proto shop.proto --value-message Id -I protos", warning="number 2 is not in shop.Id")

@@ -17,9 +17,10 @@ if TYPE_CHECKING:
 
 FILTERS: Final = """\
 A filter has terms that must all match, such as: ann "a phrase" key=42 key:4 value.customer.id=7 value.total>100
-headers.trace:ab offset<500 timestamp>2026-12-24 value=null `value.error is not null`. A colon means "contains", a minus
-negates a term (write --filter=-ann), `and` is optional, and `or` separates alternatives. Parentheses do not group. With
-= and !=, a quoted value is text, except for a time with a space, as in value.at="2020-01-01 10:00"."""
+headers.trace:ab offset<500 timestamp>2026-12-24 value=null. A field can also be tested as in: value.error is not null.
+A colon means "contains", a minus negates a term (write --filter=-ann), `and` is optional, and `or` separates
+alternatives. Parentheses do not group. With = and !=, a quoted value is text, except for a time with a space, as in
+value.at="2020-01-01 10:00"."""
 
 
 def add_filter_argument(parser: argparse.ArgumentParser) -> None:

@@ -126,9 +126,12 @@ class SchemaInput:
         message = (choice_in(row, part) or {}).get("message")
         if form is None or form.schema.kind != "PROTOBUF" or not message or getattr(self._args, f"{part}_message"):
             return form
+        if form.schema.id == NO_ID:  # without an option, the file has only this message
+            if message != form.codec.name:
+                raise ValueError(f"the {part} is a {message[:100]}, but the file has only {form.codec.name}")
+            return form
         try:
-            of_line = form.schema.form(message)
-            return form if form.schema.id == NO_ID else of_line
+            return form.schema.form(message)
         except ValueError as error:
             if message not in self._missing_messages:
                 self._missing_messages.add(message)

@@ -10,7 +10,7 @@ from itertools import groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.client.reading import BULK_STEP, SHORT_STEP, Consumed, Reader
+from klamm.client.reading import BULK_STEP, Consumed, Reader
 from klamm.client.routing import find_topic
 from klamm.control.call import ControlCall
 from klamm.control.catching_up import scopes
@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 
 _SURVEY_S: Final = 1.0
 """How long after the deadline the facts about an empty result may be gathered."""
-_LATE_MAX: Final = 1000
-"""How many records are read to repeat a check. A queued record is among the first, and reading all would be slow."""
+_LATE_MAX: Final = 500
+"""How many offsets of a partition are read to repeat a check. A queued record is among the first, and more is slow."""
 
 
 class _Query(NamedTuple):
@@ -182,10 +182,10 @@ def records_created_during_test(context: NodeContext, check: AbsenceCheck) -> Wo
     """Return the matching records that were made during a check's test, among the first ones after a reset."""
     context = context.retrying_for(0)
     partitions = yield from existing_partitions(context, check.topic, check.partition)
-    reader = yield from context.run(committed_reader(dict.fromkeys(partitions, 0)))
+    reader = yield from context.run(committed_reader(dict.fromkeys(partitions, 0), BULK_STEP, _LATE_MAX))
     reader.has_producer_times = True
     read: list[Record] = []
-    while not reader.is_done and len(read) < _LATE_MAX:
+    while not reader.is_done:
         read += _as_results((yield from context.run(reader.read(1))))
         yield
     of_time = [record for record in read if check.test_began_ms <= record.timestamp < check.time_ms]
@@ -206,7 +206,7 @@ def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[
     topic_id = (yield from context.run(find_topic(query.topic))).topic_id
     _, positions, count, last, blind = before if topic_id == before.topic_id else _Progress()
     starts = {each: positions.get(each, 0) for each in partitions}
-    reader = yield from context.run(committed_reader(starts, SHORT_STEP if query.is_recheck else BULK_STEP))
+    reader = yield from context.run(committed_reader(starts, BULK_STEP, _LATE_MAX if query.is_recheck else None))
     reader.has_producer_times = query.is_recheck
     matcher = None
     if query.where:
@@ -214,7 +214,7 @@ def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[
 
         matcher = Matcher(schemas, query.where, blind or BlindSpots())
     rows = defaultdict[int, list[Any]](list)
-    while not reader.is_done and not (query.is_recheck and count >= _LATE_MAX):
+    while not reader.is_done:
         read = _as_results((yield from context.run(reader.read(1))))
         if read:
             count += len(read)

@@ -13,14 +13,19 @@ from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
 
 
-def committed_reader(positions: Mapping[TopicPartition, int], step: StepSize = SHORT_STEP) -> Operation[Reader]:
+def committed_reader(
+    positions: Mapping[TopicPartition, int], step: StepSize = SHORT_STEP, offsets_max: int | None = None
+) -> Operation[Reader]:
     """Return a reader for the committed records of partitions.
 
-    It starts at `positions`, and ends at the current last stable offsets. If records were deleted, the reader itself
-    looks up the log's start.
+    It starts at `positions`, and ends at the current last stable offsets, or after `offsets_max` in each partition. If
+    records were deleted, the reader itself looks up the log's start.
     """
-    ends = yield from list_offsets(positions, LATEST, is_committed=True)
-    return Reader(positions, {partition: end.offset for partition, end in ends.items()}, is_committed=True, step=step)
+    stable = yield from list_offsets(positions, LATEST, is_committed=True)
+    ends = {partition: end.offset for partition, end in stable.items()}
+    if offsets_max is not None:
+        ends = {partition: min(end, positions[partition] + offsets_max) for partition, end in ends.items()}
+    return Reader(positions, ends, is_committed=True, step=step)
 
 
 def count_records(reader: Reader, limit: int | None = None) -> Operation[int]:

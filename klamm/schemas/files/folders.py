@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import os
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
+
+from klamm.schemas.files.text import read_schema
+from klamm.system.text_files import MIB
 
 _SKIPPED: Final = frozenset({"build", "dist", "node_modules", "out", "target", "venv"})
 """Folders with the copies that a build has made, which may be out of date."""
 _ENTRIES_MAX: Final = 20_000
 """How many files and folders are listed below one folder. A schema in the home folder must not start a long search."""
+_SEARCHED_BYTES_MAX: Final = MIB
+"""A registry stores no larger schema by default, so a larger file is data."""
 
 
 class Folders:
@@ -31,28 +35,34 @@ class Folders:
     def file_defining(
         self, name: str, extensions: tuple[str, ...], names_in: Callable[[str], Sequence[str]]
     ) -> str | None:
-        """Return the file that defines a name, from the first folder with one, and there the least deeply nested.
+        """Return the file that defines a name, from the first folder that has one, at any depth.
 
         `names_in` lists the names that a text defines, with that of the whole file first. A file that is about the name
-        is preferred to one that merely contains it. Raises ValueError if two different files are equally good.
+        is preferred to one that merely contains it, and then the least deeply nested one. Raises ValueError if two
+        different files are equally good.
         """
         for folder in self.paths:
+            containing: list[str] = []
             for level in _levels(folder, extensions):
-                by_rank = defaultdict[bool, list[str]](list)
-                for path in level:
-                    if name in (names := self._names_of(path, names_in)):
-                        by_rank[names[0] == name].append(path)
-                if paths := by_rank[True] or by_rank[False]:
-                    if other := next((path for path in paths if self.read(path) != self.read(paths[0])), None):
-                        raise ValueError(f"both {paths[0]} and {other} define {name}: pass the right folder with -I")
-                    return paths[0]
+                defining = [path for path in level if name in self._names_of(path, names_in)]
+                if dedicated := [path for path in defining if self._names[path][0] == name]:
+                    return self._only_one(name, dedicated)
+                containing = containing or defining
+            if containing:
+                return self._only_one(name, containing)
         return None
+
+    def _only_one(self, name: str, paths: list[str]) -> str:
+        if other := next((path for path in paths if self.read(path) != self.read(paths[0])), None):
+            raise ValueError(f"both {paths[0]} and {other} define {name}: search the right one's folder first")
+        return paths[0]
 
     def _names_of(self, path: str, names_in: Callable[[str], Sequence[str]]) -> Sequence[str]:
         if path not in self._names:
             self._names[path] = ()
             with suppress(OSError, ValueError):  # the file may be something else than a schema
-                self._names[path] = names_in(self.read(path))
+                if os.path.getsize(path) <= _SEARCHED_BYTES_MAX:
+                    self._names[path] = names_in(read_schema(path))
         return self._names[path]
 
 

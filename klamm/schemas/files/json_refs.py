@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import posixpath
-from typing import TYPE_CHECKING
+import re
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote, urlsplit
 
 from klamm.schemas.files.reference import Reference, Source
@@ -14,6 +16,10 @@ from klamm.schemas.json_text import read_json, write_json
 
 if TYPE_CHECKING:
     from klamm.schemas.files.folders import Folders
+
+_WEB: Final = ("http://", "https://")
+_ID_KEY: Final = re.compile(r""""\$id"|"id"\s*:\s*"[^"]*[:./]""")
+"""Matches `$id`, or draft 4's `id` with an address."""
 
 
 def read_source(path: str, folders: Folders) -> Source:
@@ -47,31 +53,28 @@ def _file_of(address: str, url: str, own_folder: str, folders: Folders) -> str |
     For example, `https://example.com/v1/money.json` can be `v1/money.json` or `money.json`.
     """
     parts = urlsplit(address)
-    is_relative = not parts.scheme and not address.startswith("/")
-    if is_relative and (path := folders.file_at(unquote(address), [own_folder])):
-        return path
-    if path := folders.file_defining(url, (".json",), _id_in):
-        return path
+    if not parts.scheme and not address.startswith("/"):
+        return folders.file_at(unquote(address), [own_folder]) or folders.file_defining(url, (".json",), _id_in)
     # The host counts as a folder, because some projects write `file://money.json`.
     steps = [step for step in unquote(f"{parts.netloc}/{parts.path}").split("/") if step not in ("", ".", "..")]
-    for start in range(0 if is_relative else len(steps)):
-        path = folders.file_at("/".join(steps[start:]), [own_folder])
-        if path is not None and not _has_other_url(folders.read(path), url):
-            return path
-    return None
+    at_ends = (folders.file_at("/".join(steps[start:]), [own_folder]) for start in range(len(steps)))
+    named = next((path for path in at_ends if path and not _has_other_url(folders.read(path), url)), None)
+    if named is not None and _id_in(folders.read(named)) == [url]:  # no search is needed
+        return named
+    return folders.file_defining(url, (".json",), _id_in) or named
 
 
 def _id_in(text: str) -> list[str]:
-    return [Documents(read_json(text), {}).id]
+    """Return a list with the `$id` of a schema, or an empty one."""
+    if _ID_KEY.search(text):  # most other JSON is not parsed
+        with suppress(ValueError):
+            return [Documents(read_json(text), {}).id]
+    return []
 
 
 def _has_other_url(text: str, url: str) -> bool:
     """Return whether a file with the right name says that it is another document on the web."""
-    try:
-        (own,) = _id_in(text)
-    except ValueError:
-        return False
-    return own.startswith(("http://", "https://")) and url.startswith(("http://", "https://")) and own != url
+    return url.startswith(_WEB) and any(own.startswith(_WEB) and own != url for own in _id_in(text))
 
 
 def _subject_of(address: str) -> str:

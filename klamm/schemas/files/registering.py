@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from klamm.schemas.lookup import Schemas
 
 _NOT_FOUND: Final = 404
+_MORE_FOLDERS: Final = "give its root folder to a command with -I, or to a seed's schema as `include`"
 
 
 class NotRegisteredError(ValueError):
@@ -46,7 +47,7 @@ def body_with_references(
         elif subject.startswith(WELL_KNOWN):
             on_note(f"{sentence}, and not found in the registry, unless that has it built in")
         else:
-            raise NoSchemaError(f"{sentence}, and not found in the registry: pass its root folder with -I, or include")
+            raise NoSchemaError(f"{sentence}, and not found in the registry: {_MORE_FOLDERS}")
     *others, first = loaded.files
     for file in others:
         body = _with_versions(loaded.body_of(file), versions)

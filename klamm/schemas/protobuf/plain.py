@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
+
+from google.protobuf.message import Message
+from google.protobuf.unknown_fields import UnknownFieldSet
 
 from klamm.schemas import kinds
 from klamm.schemas.lookup import NO_ID, Form, Schema
@@ -22,13 +25,29 @@ class _WatchedCodec(ProtobufCodec):
 
     def read(self, data: bytes, *, is_readable: bool) -> Any:
         value = super().read(data, is_readable=is_readable)
-        if not self._has_warned and isinstance(value, dict) and (number := next(filter(str.isdecimal, value), None)):
+        if not self._has_warned and (unknown := _first_unknown_field(self.parsed(data))):
             self._has_warned = True
             self._on_warning(
-                f"a record's field number {number} is not in {self.name}, or has another type there: "
-                "the record is another message, or comes from another version of the file"
+                f"a record's {unknown}, or has another type there: the record is another message, "
+                "or comes from another version of the file"
             )
         return value
+
+
+def _first_unknown_field(message: Message) -> str:
+    """Describe a field that a message or one inside it lacks, or return ""."""
+    waiting = [message]
+    while waiting:
+        current = waiting.pop()
+        if unknown := UnknownFieldSet(current):
+            return f"field number {unknown[0].field_number} is not in {current.DESCRIPTOR.full_name}"
+        for descriptor, content in current.ListFields():
+            if isinstance(content, Message):
+                waiting.append(content)
+            elif descriptor.message_type is not None:
+                items = content.values() if isinstance(content, Mapping) else content
+                waiting += [item for item in items if isinstance(item, Message)]
+    return ""
 
 
 def plain_form(loaded: LoadedSchema, message: str, option: str, on_warning: Callable[[str], object]) -> Form:

@@ -75,6 +75,10 @@ class ProtobufCodec:
     def __init__(self, descriptor: Descriptor) -> None:
         self.descriptor, self.name = descriptor, descriptor.full_name
 
+    def parsed(self, data: bytes) -> Message:
+        """Return the library's object for a value. Raises the library's Error."""
+        return _parsed(self.descriptor, data)
+
     def read(self, data: bytes, *, is_readable: bool) -> Any:
         try:
             return _shown(_parsed(self.descriptor, data), is_readable)

@@ -6,6 +6,7 @@ After damage, the check continues with the next valid batch, so that all errors 
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
@@ -205,7 +206,8 @@ def unreadable_records(batch: Batch) -> str | None:
     """Return why the records of a batch with a valid CRC are unreadable or contradict its header, or None."""
     last, highest, count = batch.base_offset - 1, records.NO_TIMESTAMP, 0
     try:
-        for record in records.iter_records(batch):
+        # A valid record with very many headers must not count as damage, which a repair would cut off.
+        for record in records.iter_records(batch, headers_max=sys.maxsize):
             if not last < record.offset <= batch.last_offset:
                 return f"record {record.offset} in a batch of offsets {batch.base_offset} to {batch.last_offset}"
             last, count = record.offset, count + 1
