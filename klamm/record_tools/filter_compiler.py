@@ -150,6 +150,16 @@ def _noting_word(test: RecordPredicate, word: str, facts: TermFacts) -> RecordPr
     return noting
 
 
+def _noting_equality(is_equal: RecordPredicate, facts: TermFacts) -> RecordPredicate:
+    def noting(record: ShownRecord) -> bool:
+        if is_equal(record):
+            facts.has_been_equal = True
+            return True
+        return False
+
+    return noting
+
+
 def _required_words(alternatives: list[list[Term]]) -> tuple[bytes, ...]:
     """Return words of which each match must contain one, or nothing if there are no such words.
 
@@ -251,6 +261,8 @@ class _TermCompiler:
         # These two are negations, so a record without the field matches, and no value of a repeated header may fit.
         opposite = {"!=": "=", IS_NULL: IS_NOT_NULL}.get(term.op)
         test = self._comparison(term._replace(op=opposite or term.op)) if term.field else _anywhere(term.text)
+        if self.facts is not None and term.op in ("=", "!="):
+            test = _noting_equality(test, self.facts)
         return _negated(test) if term.holds_if_missing else test
 
     def _observed(self, find: _Finder, part: str = "", route: Sequence[str] = ()) -> _Finder:

@@ -66,6 +66,8 @@ _APPARENT_VALUE: Final = re.compile(
     r"(?:True|TRUE|False|FALSE|None|NULL)$|\d+[,_]\d{3}|\d+,\d|[~!<>]=?\d|\w+\|\w|/.+/$"
 )
 """Matches, after `=`, another language's constant, `1,000`, `a|b` or a regular expression."""
+_UNORDERED_TEXT: Final = re.compile(r"\d{4}-(?:\d-\d\d?|\d\d-\d)|\d\d?[/.]\d\d?[/.]\d{4}|\d+(?:\.\d+)?(?:ms|[smhdkKM])")
+"""Matches `2024-1-1`, `24/12/2026` and `90s`, whose order as texts is not that of their values."""
 
 
 def refuse_mistakes(terms: list[Term]) -> None:
@@ -115,8 +117,17 @@ def doubts_about(terms: list[Term], alternatives: list[list[Term]]) -> Iterator[
             yield f"`{term.source[:50]}` compares milliseconds since 1970. Seconds need three more zeros"
         if term.field == "timestamp" and re.fullmatch(r"20\d\d[01]\d[0-3]\d", term.text):
             yield f"`{term.source[:50]}` compares milliseconds since 1970. Write a date as 2026-12-24"
+        if term.op in ORDERS and not term.is_quoted and _UNORDERED_TEXT.fullmatch(term.text):
+            yield (
+                f"`{term.source[:50]}` compares letter by letter, so that 9 is above 10. Only plain numbers and times "
+                "such as 2026-12-24 are compared by their value"
+            )
         if not term.is_quoted and (advice := _advice_for_text(term)):
             yield _doubt(term.text, advice)
+    exclusions = [terms[0] for terms in alternatives if len(terms) == 1 and terms[0].op == "!="]
+    for one, other in pairwise(each for each in exclusions if not each.is_negated):
+        if one.field == other.field and one.text != other.text:
+            yield f"`{one.source[:50]} or {other.source[:50]}` is always true. To exclude both values, leave out `or`"
     for first, *rest in _parenthesized(terms):
         if first.field or any(each.is_keyword(*AND) for each in rest):  # `value:(timed out)`, `(rock and roll)`
             yield _doubt(" ".join([first.text, *(each.source for each in rest)]), "Parentheses do not group terms")

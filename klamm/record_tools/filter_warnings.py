@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Container, Iterator
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final
@@ -10,11 +11,15 @@ from klamm.record_tools.filter_syntax import ORDERS, has_value_form, is_number, 
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from klamm.record_tools.filter_syntax import Term
     from klamm.record_tools.term_facts import FilterFacts, TermFacts
 
 _SHOWN_CHARACTERS: Final = 80
 _TYPO_LENGTH_MIN: Final = 4
 """Shorter names often differ in one letter on purpose, as `id` and `uid`."""
+_ENUM_VALUES_MAX: Final = 20
+"""A field with few values that repeat is a status or a type. In other fields, similar values are just other values."""
+_DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
 
 
 class Stage(Enum):
@@ -135,6 +140,13 @@ def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterat
             f"the value of {source} ends at the space, so `{_short(term.next_words[0])}` is searched for anywhere. "
             f"Write '{comparison}' with both kinds of quotes in a shell, or put `and` before a search",
         )
+    elif (meant := _meant_value(facts, record_count)) is not None:
+        shown = quoted(_short(meant)) if isinstance(meant, str) else repr(meant).lower()
+        yield Doubt(
+            f"value {term.source}",
+            f"{source} was {_truth(facts)} for all {_records(facts.present)} with {_short(term.field)}, "
+            f"which has values such as {shown}. It compares exactly, with one value",
+        )
     for word in facts.or_words_elsewhere:
         if word in facts.or_words_in_field or (is_number(word) and is_number(term.text)):
             yield Doubt(
@@ -142,6 +154,44 @@ def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterat
                 f"`or {_short(word)}` searches the whole record, and has matched one with another "
                 f"{_short(term.field)}. Write `or {_short(term.field)}={_short(word)}`, or quote it for a search",
             )
+
+
+def _meant_value(facts: TermFacts, record_count: int) -> Any:
+    """Return a value that the records have and that an equality has narrowly missed, or None.
+
+    A value that no record has is normal, as in a search for an id. It is doubtful only if the records have it in
+    another spelling, or if the field never has its type.
+    """
+    # A term that only some records have reached, as in `key=a value.status=Paid`, may be right for the others.
+    if facts.has_been_equal or facts.tested < record_count:
+        return None
+    text, values = facts.term.text, [value for value in facts.values if value is not None]
+    types = {type(value) for value in values}
+    if types == {bool}:
+        return None if text in ("true", "false") else values[0]
+    if types and bool not in types and not any(issubclass(each, str) for each in types):
+        return None if is_number(text) else values[0]
+    texts = list(dict.fromkeys(values))
+    if types != {str}:  # a subclass of str is a decimal or a time, which has many spellings
+        return None
+    is_like_enum = len(texts) <= _ENUM_VALUES_MAX and len(values) >= 2 * len(texts)
+    if is_like_enum and is_number(text) and not any(character.isdigit() for each in texts for character in each):
+        return texts[0]
+    return next(
+        (each for each in texts if _is_spelling(facts.term, each) or (is_like_enum and _is_similar(text, each))), None
+    )
+
+
+def _is_spelling(term: Term, value: str) -> bool:
+    """Return whether a term's text means `value`, as `Paid`, `paid;`, `paid,sent` and `~pai` mean "paid"."""
+    text = term.text
+    if term.is_quoted or text.casefold() == value.casefold():  # quotes show that each sign is meant
+        return text.casefold() == value.casefold()
+    parts = [part.strip("\\\"'").casefold() for part in re.split("[,;|]", text)]
+    if value and value.casefold() in parts:
+        return True
+    is_of_that_day = bool(_DAY.fullmatch(text)) and value.startswith(text)
+    return is_of_that_day or (len(text) > 1 and text.startswith("~") and text[1:] in value)
 
 
 def _unmet_text(facts: TermFacts, record_count: int) -> str:

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 _STUDIED_RECORDS: Final = 100
 """How many records without a term's field are searched for the cause."""
+_SAMPLED_RECORDS: Final = 1000
+"""From how many records an equality keeps the values of its field."""
 _NAMES_MAX: Final = 200
 """How many names are kept as candidates for a misspelt one. An object with more is a map."""
 _TEXT_MAX: Final = 200
@@ -60,6 +62,11 @@ class TermFacts:
         """The number of records whose field had a type that the term cannot compare, such as "n/a" for `>100`."""
         self.first_misfit: Any = None
 
+        self.values: list[Any] = []
+        """The field's first values, if the term is an equality. A list, an object or a long text is kept as None."""
+        self.has_been_equal = False
+        self._samples_left = _SAMPLED_RECORDS if term.op in ("=", "!=") and not term.is_null_comparison else 0
+
         self.whole_text = ""
         """The term's text with the words after it, such as `Ann Lee` for `name=Ann Lee`, if a record had that."""
         self.has_met_text = False
@@ -91,6 +98,8 @@ class TermFacts:
                 self._note_absence(record)
             else:
                 self.present += 1
+                if self._samples_left:
+                    self._note_value(value)
                 if self.term.next_words and isinstance(value, str):
                     self._note_text(value[:_TEXT_MAX])
             self._record = record
@@ -110,6 +119,11 @@ class TermFacts:
         if record is self._record:
             is_in_field = isinstance(self._value, str | int | float) and str(self._value) == word
             (self.or_words_in_field if is_in_field else self.or_words_elsewhere)[word] = None
+
+    def _note_value(self, value: Any) -> None:
+        self._samples_left -= 1
+        is_short_text = isinstance(value, str) and len(value) <= _TEXT_MAX
+        self.values.append(value if is_short_text or isinstance(value, int | float) else None)
 
     def _note_absence(self, record: ShownRecord) -> None:
         if not self.part:

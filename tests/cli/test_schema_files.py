@@ -196,6 +196,16 @@ def test_a_level_is_shown_set_and_unset(cluster):
     assert run("schemas level --set FORWARD") == "default: FORWARD\n"
 
 
+def test_a_refused_deletion_names_its_cause(cluster, monkeypatch):
+    save({"a.avsc": record("A", b="B"), "b.avsc": record("B")})
+    run("schemas register a-value a.avsc")
+    assert "a-value refers to version 1 of B" in run("schemas delete B", 1)
+    monkeypatch.setenv("KLAMM_REGISTRY", cluster.registry_url)
+    assert "different registries" in run("schemas delete a-value -b 127.0.0.1:1", 2)
+    assert cluster.registry_url in run("schemas delete a-value")
+    assert "pass --permanent" in run("schemas delete a-value", 1)
+
+
 def test_records_can_be_decoded_until_their_subject_is_deleted_permanently(cluster):
     save({"a.avsc": {"type": "int", "note": "a reset keeps ids, so no other test has this"}, "b.avsc": '"long"'})
     run("produce orders -r auto --value-schema a.avsc", stdin="7")

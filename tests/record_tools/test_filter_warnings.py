@@ -91,6 +91,16 @@ def warnings_of(text, records, **options):
         ("headers.trace-id=c d", 'headers.trace-id="c d"'),
         ("value.id=7 or 8", "`or value.id=8`"),
         ("offset=7 or 700 or 9", "`or offset=9`"),
+        ("value.status!=Done", 'true for all 60 records with value.status, which has values such as "done"'),
+        ("value.status!=done,failed", "values such as"),
+        ("value.status=done;", 'such as "done"'),
+        ("value.status=~don", 'such as "done"'),
+        ("value.status!=faild", 'such as "failed"'),
+        ("value.status!=3", "values such as"),
+        ("value.id=10..20", "false for all 60 records with value.id, which has values such as 0"),
+        ("value.status!=done or value.status!=failed", "is always true"),
+        ("value.name>2024-1-1", "letter by letter"),
+        ("value.name>90s", "letter by letter"),
         ("timestamp>20261224", "2026-12-24"),
         ("value.@id is not null", 'value.@id:"" value.@id!=null'),
     ],
@@ -108,12 +118,33 @@ def test_a_doubtful_term_gets_one_warning_with_its_facts(text, said):
         "value.id=7 value.error=timeout", "ben value.id=1 value.error:x", "value.id!=null", "value=null",
         "value.items!=null", "value.items:A-1", "value.items[0].sku=A-1", 'value.name!="Ann Lee"', "value.name:Ann Lee",
         "value.status!=done timeout", "value.status=failed ann", "value.id!=700 ann", "value.name!=Zed and Fox",
+        "value.status=sent", "value.id=700", "value.id=7.0", "value.status!=done value.status!=failed",
         'value.id=7 or "8"', "value.status=failed or timeout", "value.status=done or failed",
     ],
 )  # fmt: skip
 def test_an_ordinary_filter_gets_no_warning(text):
     without_fields = [] if "!=null" in text else [None, b"[INFO] started"]
     assert warnings_of(text, records_of([*ORDERS, *without_fields])) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "values", "said"),
+    [
+        ("value.f=1", [True], "such as true"),
+        ("value.f=false", [True], ""),
+        ("value.f=2024-08-24", ["2024-08-24T10:00:00Z"], "such as"),
+        ("value.f=2024-08-24", ["2024-08-24T10:00:00Z", "2024-08-24T00:00:00Z"], ""),
+        ("value.f=Anna", ["Anne", "Ben"], ""),
+        ("value.f=Paid", ["paid", "Paid"], ""),
+        ("value.f=Paid", ["paid"] * 1500 + ["Paid"], ""),
+        ("value.f=n/a", [1] * 1500 + ["n/a"], ""),
+        ("value.f=Paid", ["paid"] * 1500, "all 1,500 records"),
+    ],
+    ids=lambda each: str(each)[:30],
+)
+def test_a_value_is_doubtful_only_if_it_has_narrowly_missed_every_record(text, values, said):
+    warnings = warnings_of(text, records_of([{"f": value} for value in values]))
+    assert [said in warning for warning in warnings] == [True] * bool(said)
 
 
 def test_an_empty_topic_gets_no_warning():

@@ -26,7 +26,7 @@ from klamm.cli.commands.parts import (
 from klamm.cli.commands.registry_choice import connect_registry
 from klamm.cli.commands.registry_client import RegistryClient
 from klamm.cli.commands.schema_files import SchemaFiles
-from klamm.cli.connecting import report, run_reporting
+from klamm.cli.connecting import DEFAULT_SERVER, SERVER_VARIABLE, report, run_reporting
 from klamm.schemas.files.registering import subject_path, without_schema_text
 from klamm.schemas.lookup import NoSchemaError
 from klamm.schemas.record_json import SCHEMA_TYPES
@@ -97,11 +97,25 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _run(args: argparse.Namespace) -> int:
+    is_destructive = args.function is _delete or (args.function is _level and (args.set or args.unset))
+    if (
+        is_destructive
+        and args.registry is None
+        and registry_url(args) not in ("", AUTO_REGISTRY)
+        and _names_broker(args)
+    ):
+        raise ValueError(
+            f"-b and {REGISTRY_VARIABLE} may mean different registries: pass --registry, with auto for -b's"
+        )
     registry = connect_registry(registry_url(args) or AUTO_REGISTRY, args)
     try:
         return int(args.function(registry, args))
     except NoSchemaError as error:
         return report(error)
+
+
+def _names_broker(args: argparse.Namespace) -> bool:
+    return bool(args.bootstrap_server != (os.environ.get(SERVER_VARIABLE) or DEFAULT_SERVER))
 
 
 def _summary(stored: dict[str, Any]) -> Row:
@@ -202,18 +216,31 @@ def _level(registry: RegistryClient, args: argparse.Namespace) -> int:
 
 def _delete(registry: RegistryClient, args: argparse.Namespace) -> int:
     path = subject_path(args.subject) + ("" if args.version is None else f"/versions/{args.version}")
-    if args.permanent:
-        try:  # a registry deletes permanently only what has been deleted softly
-            registry.ask(path, method="DELETE")
-        except NoSchemaError as error:
-            if error.status != HTTPStatus.NOT_FOUND:
-                raise
-    deleted = registry.ask(f"{path}?permanent=true" if args.permanent else path, method="DELETE")
+    try:
+        deleted = registry.ask(path, method="DELETE")
+    except NoSchemaError as error:
+        is_gone = error.status == HTTPStatus.NOT_FOUND
+        if not (is_gone and args.permanent):
+            raise NoSchemaError(_why_not_deleted(registry, args, error), error.status) from None
+    if args.permanent:  # a registry deletes permanently only what has been deleted softly
+        deleted = registry.ask(f"{path}?permanent=true", method="DELETE")
     versions = deleted if isinstance(deleted, list) else [deleted]
     row = {"subject": args.subject, "versions": versions, "permanent": args.permanent}
     how = "deleted permanently" if args.permanent else "deleted; records can still be decoded"
-    _print(args, row, [f"{args.subject}: {amount(len(versions), 'version')} {how}"])
+    _print(args, row, [f"{args.subject} at {registry.address}: {amount(len(versions), 'version')} {how}"])
     return 0
+
+
+def _why_not_deleted(registry: RegistryClient, args: argparse.Namespace, error: NoSchemaError) -> str:
+    """Explain a refused deletion in the command's terms."""
+    if "soft deleted" in str(error):
+        return f"{args.subject} is already deleted. To also free its ids, pass --permanent"
+    versions = f"{subject_path(args.subject)}/versions"
+    for version in [args.version] if args.version else registry.find(versions) or ():
+        if users := registry.find(f"{versions}/{version}/referencedby"):
+            subjects = ", ".join(registry.ask(f"/schemas/ids/{users[0]}/subjects"))
+            return f"{subjects} refers to version {version} of {args.subject}, and must be deleted first"
+    return str(error)
 
 
 def _kind(args: argparse.Namespace) -> str:

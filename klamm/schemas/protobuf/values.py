@@ -83,7 +83,8 @@ class ProtobufCodec:
         try:
             return _shown(_parsed(self.descriptor, data), is_readable)
         except Error as error:
-            raise ValueError(f"the data does not match its Protobuf schema: {error}") from None
+            reason = str(error).replace(Empty.DESCRIPTOR.full_name, self.name)  # large data is first parsed as Empty
+            raise ValueError(f"the data does not match its Protobuf schema: {reason}") from None
 
     def write(self, value: Any, *, is_standard: bool = False) -> bytes:
         return _serialized(self.descriptor, value)
