@@ -6,7 +6,7 @@ import time
 import pytest
 
 from compat.features.commands.in_process import klamm
-from klamm.cli import lookups
+from klamm.cli import advisory_client
 from klamm.cli.commands import registry_hints
 from klamm.record_tools.write_check import check
 from klamm.schemas.fingerprints import fingerprint_of
@@ -32,7 +32,7 @@ def running():
 
 @pytest.fixture(autouse=True)
 def patient(monkeypatch):
-    monkeypatch.setattr(lookups, "_TIMEOUT_S", 30)
+    monkeypatch.setattr(advisory_client, "_TIMEOUT_S", 30)
     monkeypatch.setattr(registry_hints, "_TIMEOUT_S", 30)
 
 
@@ -176,7 +176,7 @@ def test_a_key_from_two_partitions_needs_the_order_of_its_timestamps(cluster):
 
 
 def test_input_without_keys_timestamps_and_ids_needs_no_lookup(cluster, monkeypatch):
-    monkeypatch.setattr(lookups.Lookups, "run", lambda *_: pytest.fail("it has asked the cluster"))
+    monkeypatch.setattr(advisory_client.AdvisoryClient, "run", lambda *_: pytest.fail("it has asked the cluster"))
     assert warnings_of("produce keyed", "a") == warnings_of("produce plain -K :", "a:b") == ""
     assert warnings_of("produce keyed --json", dump({})) == ""
 
@@ -198,7 +198,7 @@ def test_a_user_who_may_only_write_sends_no_denied_request():
         denied = []
         with pytest.MonkeyPatch.context() as patch:
             for name in "topic_settings", "recent_keys", "recent_tags":
-                patch.setattr(check.lookups, name, lambda *_, name=name: denied.append(name))
+                patch.setattr(check.target_queries, name, lambda *_, name=name: denied.append(name))
             assert warnings_of(f"produce t -K : {address}", keyed(range(40))) == ""
             assert warnings_of(f"produce t --json {address}", dump({"timestamp": ago(10)})) == ""
             assert "without READ" in warnings_of(f"produce t -K : --partitioner java {address}", keyed([1]))

@@ -7,10 +7,10 @@ import re
 import time
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.cli.advisory_client import AdvisoryClient
 from klamm.cli.commands.json_documents import is_unfinished
 from klamm.cli.commands.registry_hints import brokers_registry, hint_for_produce
 from klamm.cli.connecting import report
-from klamm.cli.lookups import Lookups
 from klamm.client.blocking import Client
 from klamm.record_tools.write_check.check import TargetRegistry, WriteCheck
 from klamm.record_tools.write_check.facts import Origin, WritePlan
@@ -51,8 +51,8 @@ class InputWarnings:
 
     def __init__(self, client: Client, args: argparse.Namespace, plan: WritePlan, schemas: SchemaInput | None) -> None:
         self._client, self._args, self._schemas = client, args, schemas
-        self._lookups = Lookups(client)
-        self.check = WriteCheck(plan, self._lookups.run, _ADVICE, self._find_registry)
+        self._advisory = AdvisoryClient(client)
+        self.check = WriteCheck(plan, self._advisory.run, _ADVICE, self._find_registry)
         self._records: list[NewRecord] = []
         self._line_count = 0
         self._first_lines: list[bytes] = []
@@ -96,7 +96,7 @@ class InputWarnings:
         self.check_records()
 
     def close(self) -> None:
-        self._lookups.close()
+        self._advisory.close()
 
     def _check_format(self, line: bytes) -> None:
         if _JSON_RECORD.match(line) or KCAT_START.match(line):

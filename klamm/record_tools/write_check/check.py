@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from klamm.client.key_placement import KeyPlacement
 from klamm.client.permissions import MAY_DESCRIBE_CONFIGS, MAY_READ, with_permissions
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.record_tools.write_check import lookups
+from klamm.record_tools.write_check import target_queries
 from klamm.record_tools.write_check.facts import InputFacts, SchemaTag, TargetFacts, TopicSettings, WritePlan
 from klamm.record_tools.write_check.verdicts import Doubt, judge
 from klamm.tuples import NamedTuple
@@ -79,13 +79,13 @@ class WriteCheck:
             is_permitted = yield from self._is_permitted(MAY_DESCRIBE_CONFIGS)
             target.settings = TopicSettings()
             if is_permitted:
-                target.settings = yield from self._ask(lookups.topic_settings(topic), target.settings)
+                target.settings = yield from self._ask(target_queries.topic_settings(topic), target.settings)
         if records.own_offsets and target.end_offsets is None:
-            target.end_offsets = yield from self._ask(lookups.end_offsets(topic, count), {})
+            target.end_offsets = yield from self._ask(target_queries.end_offsets(topic, count), {})
         if (records.hashed_keys or records.kept_keys.key_count) and target.placement is None:
             target.placement = KeyPlacement(topic, count)
             if (yield from self._has_readable_records()):
-                target.placement = yield from self._ask(lookups.recent_keys(topic, count), target.placement)
+                target.placement = yield from self._ask(target_queries.recent_keys(topic, count), target.placement)
             elif self._permissions and not self._plan.is_empty:
                 target.placement.is_readable = False
 
@@ -100,10 +100,10 @@ class WriteCheck:
                 continue
             self._asked_tags.add(tag)
             try:
-                if tag.may_be_long and (yield from lookups.has_subject(schemas, f"{topic}-{tag.part}")):
+                if tag.may_be_long and (yield from target_queries.has_subject(schemas, f"{topic}-{tag.part}")):
                     target.parts_with_subject.add(tag.part)
                 if not tag.may_be_long or use.fingerprint or tag.part in target.parts_with_subject:
-                    target.registered[tag] = yield from lookups.registered(schemas, topic, tag, use)
+                    target.registered[tag] = yield from target_queries.registered(schemas, topic, tag, use)
             except _FAILURES:
                 schemas, self._registry = None, TargetRegistry()  # each further id would wait for it again
                 target.is_registry_unknown = True
@@ -111,12 +111,14 @@ class WriteCheck:
         if target.recent_tags is None and (records.default_messages or self._doubts_a_schema(now_ms)):
             target.recent_tags = {}
             if (yield from self._has_readable_records()):
-                target.recent_tags = yield from self._ask(lookups.recent_tags(topic, self._plan.partition_count), {})
+                target.recent_tags = yield from self._ask(
+                    target_queries.recent_tags(topic, self._plan.partition_count), {}
+                )
         for part in records.default_messages.keys() - target.recent_messages.keys():
             target.recent_messages[part] = set()
             if schemas is not None and target.recent_tags:
                 with suppress(*_FAILURES):
-                    names = yield from lookups.messages_in(schemas, topic, part, target.recent_tags)
+                    names = yield from target_queries.messages_in(schemas, topic, part, target.recent_tags)
                     target.recent_messages[part] = names
 
     def _doubts_a_schema(self, now_ms: int) -> bool:

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 _TIMEOUT_S: Final = 2.0
 
 
-class Lookups:
+class AdvisoryClient:
     """A second client, which connects on first use, has a short timeout, and does not retry."""
 
     def __init__(self, client: Client) -> None:
