@@ -1,8 +1,4 @@
-"""Looks up the schema of a key or value in a Schema Registry, and converts values without blocking the event loop.
-
-Confluent's serializers identify the schema in a prefix of the value or in a header: either the byte 0 and the id, or
-the byte 1 and the GUID. For Protobuf, the message indexes follow.
-"""
+"""Looks up the schema of a key or value in a Schema Registry, and converts values without blocking the event loop."""
 
 from __future__ import annotations
 
@@ -12,7 +8,6 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import quote
-from uuid import UUID
 
 from klamm.http.message import Request
 from klamm.kproto.varint import read_varlong, write_varint
@@ -21,6 +16,8 @@ from klamm.schemas import kinds
 from klamm.schemas.budget import LEVELS_MAX, Budget, TooMuchWorkError
 from klamm.schemas.exact_json import write_exact
 from klamm.schemas.subjects import context_prefix
+from klamm.schemas.wire_prefix import id_prefix, prefix_length, read_header, read_id
+from klamm.schemas.wire_prefix import naming_header as naming_header
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -44,9 +41,6 @@ _QUICK_ITEMS: Final = 1000
 A value that turns out to have more items is converted on a worker thread.
 """
 _STEP_ITEMS: Final = 100
-_ID_MAGIC: Final = 0
-_GUID_MAGIC: Final = 1
-_PREFIX_BYTES: Final = {_ID_MAGIC: 5, _GUID_MAGIC: 17}
 _BYTES_PER_ITEM: Final = 16
 """How many bytes of input count as much work as one item of the budget."""
 _CACHED_MAX: Final = 500
@@ -82,7 +76,7 @@ class Schema(NamedTuple):
             known = ", ".join(codec.name for codec in self.codecs.values())[:500] or "none"
             raise ValueError(f"schema {self.id} has no message {message[:100] or 'to write'}; it has {known}")
         indexes = matching[0] if message else min(self.codecs)
-        prefix = b"\0" + self.id.to_bytes(4, "big") + _encoded_indexes(indexes)
+        prefix = id_prefix(self.id) + _encoded_indexes(indexes)
         return Form(self, self.codecs[indexes], prefix)
 
     def messages_named(self, name: str) -> list[tuple[int, ...]]:
@@ -138,11 +132,6 @@ class Form(NamedTuple):
         return data.startswith(self.prefix) and write_exact(self.read(data, is_readable=True)) == text
 
 
-def naming_header(part: str, headers: Headers) -> bytes | None:
-    """Return the value of the schema id header for `part` ("key" or "value"), or None."""
-    return dict(headers).get(f"__{part}_schema_id") if headers else None
-
-
 class Schemas:
     """A caching Schema Registry client.
 
@@ -185,18 +174,16 @@ class Schemas:
                 return self.plain_forms[part]
         if self._registry is None or data is None or not start:
             return None
-        magic = start[0]
-        has_guid = magic == _GUID_MAGIC and bool(header)  # only a header can hold a GUID
-        if magic != _ID_MAGIC and not has_guid:
+        name = read_header(header) if header else read_id(data)
+        if name is None:
             return None
-        if len(start) < (end := _PREFIX_BYTES[magic]):
-            return None
+        end = prefix_length(name)
         try:
-            if has_guid:
-                first, *_ = yield from self.ask(f"/schemas/guids/{UUID(bytes=start[1:end])}/ids")
-                schema = yield from self.with_id(first["id"], f":{first['context']}:")
+            if isinstance(name, int):
+                schema = yield from self.with_id(name, f"{topic}-{part}")
             else:
-                schema = yield from self.with_id(int.from_bytes(start[1:end], "big"), f"{topic}-{part}")
+                first, *_ = yield from self.ask(f"/schemas/guids/{name}/ids")
+                schema = yield from self.with_id(first["id"], f":{first['context']}:")
         except NoSchemaError as error:
             if header or error.status != 404:
                 raise

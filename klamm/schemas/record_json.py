@@ -30,6 +30,7 @@ from klamm.schemas.exact_json import (
     read_exact,
     write_exact,
 )
+from klamm.schemas.wire_prefix import read_id
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -264,10 +265,9 @@ def apparent_schema_id(data: bytes) -> int | None:
 
     Registries count from 1 or 100,001. A long that is small would have the id 0, and a timestamp one of about 107,000.
     """
-    schema_id = int.from_bytes(data[1:5], "big")
+    schema_id = read_id(data)
     limit = 10_000 if len(data) == 8 else 1 << 24
-    has_prefix = len(data) >= 5 and data[0] == 0
-    return schema_id if has_prefix and 0 < schema_id < limit else None
+    return schema_id if schema_id and schema_id < limit else None
 
 
 def as_shown(data: bytes | None) -> Any:

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.schemas.exact_json import json_bytes, write_exact
-from klamm.schemas.lookup import NO_ID, Form, NoSchemaError, Schemas, naming_header
+from klamm.schemas.lookup import NO_ID, Form, NoSchemaError, Schemas
 from klamm.schemas.record_json import (
     PARTS,
     DecodedRecord,
@@ -23,6 +23,7 @@ from klamm.schemas.record_json import (
     from_object,
 )
 from klamm.schemas.values import MismatchError
+from klamm.schemas.wire_prefix import header_name, naming_header, read_id, with_id
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -34,7 +35,6 @@ if TYPE_CHECKING:
     from klamm.schemas.fingerprints import SchemaFinder
 
 _NOT_FOUND: Final = 404
-_ID_PREFIX_BYTES: Final = 5
 _CHOICE: Final = {"id": int, "context": str, "subject": str, "version": int, "message": str, "base64": str}
 """The fields that a `key_schema` or `value_schema` object may have, with their types."""
 
@@ -117,7 +117,7 @@ def with_local_ids(finder: SchemaFinder, row: dict[str, Any], parts: Iterable[st
         elif found := (yield from finder.find(fingerprint, part, choice["id"], choice.get("context", ""))):
             choice |= {"id": found.id, "context": found.context.strip(":")}
             if "base64" in choice and _naming_header_in(row, part) is None:
-                choice["base64"] = as_base64(_with_id(from_base64(choice["base64"]), found.id))
+                choice["base64"] = as_base64(with_id(from_base64(choice["base64"]), found.id))
             row = row | {f"{part}_schema": choice}
     return row
 
@@ -128,12 +128,12 @@ def _encoded_with_local_id(
     """Replace the id in the bytes of a key or value, or in its header. A GUID stays."""
     header = _naming_header_in(row, part)
     data = as_bytes(row.get(part) if header is None else header.get("value")) or b""
-    if len(data) < _ID_PREFIX_BYTES or data[0]:
+    if (source_id := read_id(data)) is None:
         return row
-    found = yield from finder.find(fingerprint, part, int.from_bytes(data[1:_ID_PREFIX_BYTES], "big"), "")
+    found = yield from finder.find(fingerprint, part, source_id, "")
     if found is None:
         return row
-    shown = {"base64": as_base64(_with_id(data, found.id))}
+    shown = {"base64": as_base64(with_id(data, found.id))}
     if header is None:
         return row | {part: shown}
     return row | {"headers": [each | {"value": shown} if each is header else each for each in row["headers"]]}
@@ -142,13 +142,9 @@ def _encoded_with_local_id(
 def _naming_header_in(row: Mapping[str, Any], part: str) -> dict[str, Any] | None:
     headers = row.get("headers")
     for header in reversed(headers) if isinstance(headers, list) else ():
-        if isinstance(header, dict) and header.get("name") == f"__{part}_schema_id":
+        if isinstance(header, dict) and header.get("name") == header_name(part):
             return header
     return None
-
-
-def _with_id(data: bytes, schema_id: int) -> bytes:
-    return b"\0" + schema_id.to_bytes(4, "big") + data[_ID_PREFIX_BYTES:]
 
 
 def parse_choice(text: str) -> dict[str, Any] | None:
@@ -245,7 +241,7 @@ def _beside_header(
 
 
 def _without_naming_header(record: NewRecord, part: str) -> NewRecord:
-    headers = tuple((name, value) for name, value in record.headers if name != f"__{part}_schema_id")
+    headers = tuple((name, value) for name, value in record.headers if name != header_name(part))
     return record._replace(headers=headers)
 
 

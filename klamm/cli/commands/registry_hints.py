@@ -21,6 +21,7 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.records import Record
 from klamm.record_tools.write_check.check import TargetRegistry
 from klamm.schemas.record_json import PARTS, apparent_schema_id
+from klamm.schemas.wire_prefix import header_name, naming_header
 
 _TIMEOUT_S: Final = 0.5
 _SCHEMA_TIMEOUT_S: Final = 2.0
@@ -126,10 +127,9 @@ def _subject_evidence(registry: NamedRegistry, topic: str) -> str:
 
 
 def _record_evidence(record: Record, topic: str) -> str:
-    headers = dict(record.headers)
     for part, data in ("value", record.value or b""), ("key", record.key or b""):
-        if headers.get(f"__{part}_schema_id"):
-            return f"a record of {topic} has the header __{part}_schema_id"
+        if naming_header(part, record.headers):
+            return f"a record of {topic} has the header {header_name(part)}"
         is_long_key = part == "key" and len(data) == 8  # from 16,777,216 on, a long begins like a schema id
         if not is_long_key and (schema_id := apparent_schema_id(data)):
             return f"a {part} of {topic} begins with what looks like schema id {schema_id}"

@@ -9,9 +9,12 @@ from typing import TYPE_CHECKING, Final
 from klamm.client.key_placement import KEY_BYTES_MAX, KeyPlacement
 from klamm.client.partitioners import HASHES, JAVA
 from klamm.schemas.record_json import apparent_schema_id
+from klamm.schemas.wire_prefix import naming_header, read_header
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from uuid import UUID
+
     from klamm.client.producing import NewRecord
     from klamm.kproto.records import Headers
 
@@ -20,8 +23,6 @@ _CHECKED_KEYS: Final = 1000
 _TRACKED_KEYS: Final = 20_000
 """How many keys' source partitions are remembered. Later keys are only compared with these."""
 _SCHEMA_USES_MAX: Final = 100
-_ID_BYTES: Final = 5
-_GUID_BYTES: Final = 17
 _LONG_BYTES: Final = 8
 
 
@@ -71,10 +72,10 @@ class SplitKey(NamedTuple):
 
 
 class SchemaTag(NamedTuple):
-    """The bytes that name a key's or value's schema: a magic byte, and an id or GUID."""
+    """The id or GUID that names a key's or value's schema."""
 
     part: str
-    data: bytes
+    name: int | UUID
     may_be_long: bool
     """Whether the key or value may just be a 64-bit number, such as 20,000,000, which begins like schema id 1."""
 
@@ -91,9 +92,9 @@ class SchemaUse(NamedTuple):
 def schema_tag(part: str, data: bytes | None, headers: Headers) -> SchemaTag | None:
     if data is None:
         return None
-    if headers and (header := dict(headers).get(f"__{part}_schema_id")):
-        return SchemaTag(part, header[: _GUID_BYTES if header[0] else _ID_BYTES], False)
-    return SchemaTag(part, data[:_ID_BYTES], len(data) == _LONG_BYTES) if apparent_schema_id(data) else None
+    header = naming_header(part, headers)
+    name = read_header(header) if header else apparent_schema_id(data)
+    return None if name is None else SchemaTag(part, name, not header and len(data) == _LONG_BYTES)
 
 
 class InputFacts:

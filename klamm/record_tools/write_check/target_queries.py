@@ -13,6 +13,7 @@ from klamm.client.key_placement import KeyPlacement, read_recent
 from klamm.client.offsets import LATEST, list_offsets
 from klamm.kproto.errors import ProtocolError
 from klamm.record_tools.write_check.facts import Registered, SchemaTag, SchemaUse, TopicSettings, schema_tag
+from klamm.schemas.wire_prefix import header_name
 
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
@@ -57,7 +58,7 @@ def recent_tags(topic: str, partition_count: int) -> Operation[Tags]:
         record = consumed.record
         for part, data in ("key", record.key), ("value", record.value):
             if data is not None and (tag := schema_tag(part, data, record.headers)):
-                naming = tuple((name, value) for name, value in record.headers if name == f"__{part}_schema_id")
+                naming = tuple((name, value) for name, value in record.headers if name == header_name(part))
                 tags[tag][data[:_START_BYTES]] = naming
 
     yield from read_recent(topic, partition_count, visit)

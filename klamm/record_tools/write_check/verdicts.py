@@ -16,7 +16,6 @@ from klamm.tuples import NamedTuple
 _STRAY_SHARE: Final = 0.2
 """Up to this share of a topic's keys may have been placed by hand, without a doubt about its partitioner."""
 _SHOWN_KEY_BYTES: Final = 60
-_GUID_BYTES: Final = 17
 _TIME_UNITS: Final = (("days", 86_400_000), ("hours", 3_600_000), ("minutes", 60_000), ("seconds", 1000))
 
 
@@ -65,7 +64,7 @@ def _judge_schemas(plan: WritePlan, records: InputFacts, target: TargetFacts) ->
         # A number that only looks like an id is far more common than a tiny value in a topic without a subject.
         if tag.may_be_long and not use.fingerprint and tag.part not in target.parts_with_subject:
             continue
-        is_certain = use.fingerprint or len(tag.data) == _GUID_BYTES
+        is_certain = use.fingerprint or isinstance(tag.name, UUID)
         start = f"a {tag.part} has {'' if is_certain else 'what looks like '}{_tag_text(tag)}"
         is_usual = tag in (target.recent_tags or ())
         if tag in target.registered:
@@ -95,7 +94,7 @@ def _schema_problem(plan: WritePlan, tag: SchemaTag, use: SchemaUse, found: Regi
     if not found.can_decode:
         return f"{meaning}, and cannot be decoded with that schema"
     # A GUID is a hash of the schema. A dead letter topic has the ids of other topics, which its records then show.
-    if len(tag.data) == _GUID_BYTES or found.subjects is None or is_usual:
+    if isinstance(tag.name, UUID) or found.subjects is None or is_usual:
         return ""
     topics = {plan.topic, use.source_topic}
     # TopicRecordNameStrategy appends the type's name to the topic's.
@@ -105,9 +104,7 @@ def _schema_problem(plan: WritePlan, tag: SchemaTag, use: SchemaUse, found: Regi
 
 
 def _tag_text(tag: SchemaTag) -> str:
-    if len(tag.data) == _GUID_BYTES:
-        return f"the schema GUID {UUID(bytes=tag.data[1:])}"
-    return f"schema id {int.from_bytes(tag.data[1:], 'big')}"
+    return f"the schema GUID {tag.name}" if isinstance(tag.name, UUID) else f"schema id {tag.name}"
 
 
 # -- timestamps
