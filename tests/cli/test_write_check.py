@@ -203,3 +203,13 @@ def test_a_user_who_may_only_write_sends_no_denied_request():
             assert warnings_of(f"produce t --json {address}", dump({"timestamp": ago(10)})) == ""
             assert "without READ" in warnings_of(f"produce t -K : --partitioner java {address}", keyed([1]))
         assert denied == [] and klamm("consume", "t", "--exit", *address.split()).status == 1
+
+
+# -- documents
+
+
+@pytest.mark.parametrize("text", ["2026-12-24", "007", "1.2.3", "truefalse", "12:30"])
+def test_a_word_is_not_split_into_documents(cluster, text):
+    done = klamm("produce", "plain", "--documents", stdin=f'1 2 {{}}{{}}"a"[3,4]\n{text}\n')
+    assert done.status == 1 and "line 2: invalid JSON" in done.err
+    assert [each.value for each in cluster.records("plain")] == [b"1", b"2", b"{}", b"{}", b'"a"', b"3", b"4"]

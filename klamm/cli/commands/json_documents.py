@@ -72,6 +72,7 @@ class _Splitter:
                     position += 1
                     continue
                 _, end = _SKIPPING.raw_decode(text, position)
+                self._check_end(text, end)
                 documents.append(without_spaces(text[position:end]).encode(errors="surrogateescape"))
                 position = end
                 self._array_expects = self._array_expects and "comma"
@@ -92,6 +93,11 @@ class _Splitter:
         self._first_line += text.count("\n", 0, position)
         self._pieces = [text[position:]]
         self._length = self._unfinished_length = len(text) - position
+
+    def _check_end(self, text: str, end: int) -> None:
+        """Raise JSONDecodeError unless a number or literal ends at a space: `2026-12-24` is not three documents."""
+        if not self._array_expects and text[end - 1] not in '"]}' and _after_space(text, end) == end:
+            raise json.JSONDecodeError("Extra data after a number or literal; a string needs quotes", text, end)
 
     def _accept_punctuation(self, text: str, position: int) -> bool:
         """Return whether the next character is a bracket or comma of a top-level array. Raises JSONDecodeError."""
