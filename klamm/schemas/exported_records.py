@@ -17,8 +17,10 @@ import zlib
 from collections.abc import Collection
 from contextlib import suppress
 from typing import Any, Final
+from uuid import UUID
 
 from klamm.schemas.exact_json import write_exact
+from klamm.schemas.fingerprints import Fingerprint
 from klamm.schemas.record_json import LENIENT, PARTS, as_base64, as_shown, from_base64, read_json_line
 
 SCHEMA_KINDS: Final = {"AVRO": "avro", "PROTOBUF": "protobuf", "JSON": "json schema"}
@@ -57,15 +59,21 @@ def from_export(row: Any, parts_to_encode: Collection[str] = ()) -> Any:
     return row
 
 
-def fingerprints_in(row: dict[str, Any], parts: Collection[str] = PARTS) -> dict[str, str]:
-    """Return the fingerprint, or "", of each part of a valid line, unless the line selects its schema by subject."""
-    fingerprints = {}
-    for part in parts:
-        choice = row.get(f"{part}_schema")
-        if choice is None or (isinstance(choice, dict) and "id" in choice):
-            entry = _optional_field(_optional_field(row, "raw", dict), part, dict) if part in row else {}
-            fingerprints[part] = str(row.get(f"{part}_fingerprint") or entry.get("fingerprint") or "")
-    return fingerprints
+def source_digest(row: dict[str, Any], part: str, written: int | UUID) -> str | None:
+    """Return the hash that a valid line has for a part's schema in the source, or "" if it has none.
+
+    `written` is the id or GUID in the line's record. Returns None if that is not the source's: the line selects a
+    subject, its id was edited, or the fingerprint has already led to the target's id.
+    """
+    choice = row.get(f"{part}_schema")
+    if choice is not None and not (isinstance(choice, dict) and "id" in choice):
+        return None
+    entry = _optional_field(_optional_field(row, "raw", dict), part, dict) if part in row else {}
+    fingerprint = Fingerprint.parse(row.get(f"{part}_fingerprint") or entry.get("fingerprint"))
+    if fingerprint is None:
+        return ""
+    has_other_id = isinstance(written, int) and written != fingerprint.source_id
+    return None if has_other_id or (choice is not None and not fingerprint.is_for(choice)) else fingerprint.digest
 
 
 def read_record_line(line: bytes, *, is_strict: bool) -> Any:

@@ -6,12 +6,11 @@ references instead of their texts. Dumps keep fingerprints, so the way they are 
 
 from __future__ import annotations
 
-import hashlib
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
 from klamm.kproto.errors import ProtocolError
@@ -23,11 +22,14 @@ if TYPE_CHECKING:
     from klamm.schemas.lookup import Schemas
 
 _DIGITS: Final = 16
+_FIELD: Final = re.compile("([0-9a-f]+):([0-9]{1,10})(?::(.+))?")
 _PROTOBUF_TOKEN: Final = re.compile(r"""//[^\n]*|/\*.*?\*/|("(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+'|\w+|\S)""", re.DOTALL)
 
 
 def fingerprint_of(kind: str, texts: Sequence[str]) -> str:
     """Hash a schema's text, which comes first in `texts`, and the texts of all its references in any order."""
+    import hashlib  # imported late: every `produce` loads this module, and few need a hash
+
     own, *referenced = (_without_layout(kind, text) for text in texts)
     return hashlib.sha256(json.dumps([kind, own, sorted(referenced)]).encode()).hexdigest()[:_DIGITS]
 
@@ -49,39 +51,75 @@ class LocalId(NamedTuple):
     context: str
 
 
+class Fingerprint(NamedTuple):
+    """A schema's hash, with its id and context in the dump's source. In a dump, it is `HASH:ID` or `HASH:ID:CONTEXT`.
+
+    It only applies to a line that still has that id, because a script may have edited the id to choose another schema.
+    """
+
+    digest: str
+    source_id: int
+    source_context: str
+
+    @staticmethod
+    def parse(text: object) -> Fingerprint | None:
+        matched = _FIELD.fullmatch(text) if isinstance(text, str) else None
+        return None if matched is None else Fingerprint(matched[1], int(matched[2]), matched[3] or "")
+
+    def __str__(self) -> str:
+        return f"{self.digest}:{self.source_id}" + (f":{self.source_context}" if self.source_context else "")
+
+    def is_for(self, choice: Mapping[str, Any]) -> bool:
+        """Return whether a line's `key_schema` or `value_schema` object still names the source's schema."""
+        return (choice.get("id"), str(choice.get("context", "")).strip(":.")) == (self.source_id, self.source_context)
+
+
+def fingerprint_field(schemas: Schemas, schema_id: int, context: str) -> Work[str]:
+    """Return a schema's fingerprint as a dump has it. Raises ValueError."""
+    digest = yield from schemas.fingerprint(schema_id, context)
+    return str(Fingerprint(digest, schema_id, context.strip(":.")))
+
+
 class SchemaFinder:
-    """Finds schemas by their fingerprints, for records that go to `topic`. It searches once for each fingerprint."""
+    """Finds schemas by their fingerprints, for records that go to `topic`. It lists the registry's schemas once."""
 
     def __init__(self, schemas: Schemas, topic: str) -> None:
-        self._schemas, self._topic = schemas, topic
-        self._found: dict[tuple[str, str, int, str], LocalId | None] = {}
+        self._schemas, self._topic = schemas.fresh(), topic
+        self._found: dict[tuple[Fingerprint, str], LocalId | None] = {}
+        self._listed: dict[str, dict[str, LocalId]] = {}
+        """A subject prefix -> the hash of each schema under it -> where that schema is."""
 
-    def find(self, fingerprint: str, part: str, source_id: int, source_context: str) -> Work[LocalId | None]:
+    def find(self, fingerprint: Fingerprint, part: str) -> Work[LocalId | None]:
         """Return where the registry has the schema, or None if it lacks it or does not let the user search."""
-        key = fingerprint, part, source_id, source_context
-        if key not in self._found:
-            self._found[key] = yield from self._search(*key)
-        return self._found[key]
+        if (fingerprint, part) not in self._found:
+            self._found[fingerprint, part] = yield from self._search(fingerprint, f"{self._topic}-{part}")
+        return self._found[fingerprint, part]
 
-    def has_found(self, fingerprint: object) -> bool:
-        return any(found and searched == fingerprint for (searched, *_), found in self._found.items())
+    def has_found(self, field: object) -> bool:
+        """Return whether the registry has the schema that a line's fingerprint field names."""
+        return any(found and str(searched) == field for (searched, _), found in self._found.items())
 
-    def _search(self, fingerprint: str, part: str, source_id: int, source_context: str) -> Work[LocalId | None]:
-        schemas, subject = self._schemas.fresh(), f"{self._topic}-{part}"
+    def _search(self, fingerprint: Fingerprint, subject: str) -> Work[LocalId | None]:
+        digest, source_id, context = fingerprint
         # The source's id comes first: within one registry, a dump must give the same bytes again.
         with suppress(ValueError):
-            context = source_context.strip(":.")
-            schema = yield from schemas.with_id(source_id, f":.{context}:" if context else subject)
-            if (yield from schemas.fingerprint(schema.id, schema.context)) == fingerprint:
+            schema = yield from self._schemas.with_id(source_id, f":.{context}:" if context else subject)
+            if (yield from self._schemas.fingerprint(schema.id, schema.context)) == digest:
                 return LocalId(schema.id, schema.context)
         # Then the topic's subject, and all others for a dead letter topic or RecordNameStrategy. `:*:` is any context.
         for prefix in subject, f":*:{subject}", "":
-            rows = []
-            with suppress(ValueError, ProtocolError):
-                rows = yield from schemas.ask(f"/schemas?subjectPrefix={quote(prefix, safe='')}")
-            for row in rows:
-                found = LocalId(row["id"], context_prefix(row["subject"]))
-                with suppress(ValueError, ProtocolError):  # one of its references may be deleted or forbidden
-                    if (yield from schemas.fingerprint(found.id, found.context, row)) == fingerprint:
-                        return found
+            if prefix not in self._listed:
+                self._listed[prefix] = yield from self._list(prefix)
+            if digest in self._listed[prefix]:
+                return self._listed[prefix][digest]
         return None
+
+    def _list(self, prefix: str) -> Work[dict[str, LocalId]]:
+        rows, by_digest = [], dict[str, LocalId]()
+        with suppress(ValueError, ProtocolError):
+            rows = yield from self._schemas.ask(f"/schemas?subjectPrefix={quote(prefix, safe='')}")
+        for row in rows:
+            found = LocalId(row["id"], context_prefix(row["subject"]))
+            with suppress(ValueError, ProtocolError):  # one of its references may be deleted or forbidden
+                by_digest.setdefault((yield from self._schemas.fingerprint(found.id, found.context, row)), found)
+        return by_digest

@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.schemas.exact_json import json_bytes, write_exact
+from klamm.schemas.fingerprints import Fingerprint, fingerprint_field
 from klamm.schemas.lookup import NO_ID, Form, NoSchemaError, Schemas
 from klamm.schemas.record_json import (
     PARTS,
@@ -99,22 +100,22 @@ def dump_line(schemas: Schemas, record: DecodedRecord) -> Work[bytes]:
     for part, schema in ("key", record.key_schema), ("value", record.value_schema):
         if schema is not None and "id" in schema:
             context = f":{schema['context']}:" if "context" in schema else ""
-            row[f"{part}_fingerprint"] = yield from schemas.fingerprint(schema["id"], context)
+            row[f"{part}_fingerprint"] = yield from fingerprint_field(schemas, schema["id"], context)
     return json_bytes(write_exact(row))
 
 
 def with_local_ids(finder: SchemaFinder, row: dict[str, Any], parts: Iterable[str]) -> Work[dict[str, Any]]:
     """Give `parts` of a dump's line the ids that their schemas have in the finder's registry. Raises ValueError.
 
-    A part stays as it is if it has no fingerprint, if the registry lacks its schema, or if it selects a subject.
+    A part stays as it is if it has no fingerprint, if the registry lacks its schema, or if its schema was edited.
     """
     for part in parts:
-        fingerprint, choice = row.get(f"{part}_fingerprint"), choice_in(row, part)
-        if not isinstance(fingerprint, str) or (choice is not None and "id" not in choice):
+        fingerprint, choice = Fingerprint.parse(row.get(f"{part}_fingerprint")), choice_in(row, part)
+        if fingerprint is None or (choice is not None and not fingerprint.is_for(choice)):
             continue
         if choice is None:
             row = yield from _encoded_with_local_id(finder, row, part, fingerprint)
-        elif found := (yield from finder.find(fingerprint, part, choice["id"], choice.get("context", ""))):
+        elif found := (yield from finder.find(fingerprint, part)):
             choice |= {"id": found.id, "context": found.context.strip(":")}
             if "base64" in choice and _naming_header_in(row, part) is None:
                 choice["base64"] = as_base64(with_id(from_base64(choice["base64"]), found.id))
@@ -123,14 +124,14 @@ def with_local_ids(finder: SchemaFinder, row: dict[str, Any], parts: Iterable[st
 
 
 def _encoded_with_local_id(
-    finder: SchemaFinder, row: dict[str, Any], part: str, fingerprint: str
+    finder: SchemaFinder, row: dict[str, Any], part: str, fingerprint: Fingerprint
 ) -> Work[dict[str, Any]]:
     """Replace the id in the bytes of a key or value, or in its header. A GUID stays."""
     header = _naming_header_in(row, part)
     data = as_bytes(row.get(part) if header is None else header.get("value")) or b""
-    if (source_id := read_id(data)) is None:
+    if read_id(data) != fingerprint.source_id:
         return row
-    found = yield from finder.find(fingerprint, part, source_id, "")
+    found = yield from finder.find(fingerprint, part)
     if found is None:
         return row
     shown = {"base64": as_base64(with_id(data, found.id))}

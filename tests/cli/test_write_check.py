@@ -2,14 +2,20 @@
 
 import json
 import time
+from contextlib import closing
+from http.client import HTTPConnection
 
 import pytest
 
 from compat.features.commands.in_process import klamm
 from klamm.cli import advisory_client
 from klamm.cli.commands import registry_hints
+from klamm.http.message import Response
 from klamm.record_tools.write_check import check
-from klamm.schemas.fingerprints import fingerprint_of
+from klamm.runtime.steps import run_to_completion
+from klamm.schemas.fingerprints import Fingerprint, SchemaFinder, fingerprint_of
+from klamm.schemas.lookup import Schemas
+from klamm.schemas.wire_prefix import id_prefix
 from klamm.testing import Cluster
 from tests.console.running import Console
 
@@ -96,6 +102,46 @@ def test_the_first_protobuf_message_in_a_topic_of_another(cluster):
     said = warnings_of("produce events -r auto", '{"id": 2}\n{"id": 3}')
     assert said.count("written as Created") == 1 and "are Paid. Choose the message with --value-message" in said
     assert warnings_of("produce events -r auto", '{"id": 4}') == ""  # now it holds both
+
+
+def register(cluster, subject, schema):
+    with closing(HTTPConnection(cluster.registry_url.removeprefix("http://"))) as connection:
+        body = json.dumps({"schema": json.dumps(schema)})
+        connection.request("POST", f"/subjects/{subject}/versions", body, {"content-type": "application/json"})
+        return json.load(connection.getresponse())["id"]
+
+
+def longs(name, *fields):
+    return {"type": "record", "name": name, "fields": [{"name": field, "type": "long"} for field in fields]}
+
+
+def test_an_edited_id_overrides_the_fingerprint(cluster):
+    other = register(cluster, "other-value", ["null", "string"])
+    row = json.loads(klamm("consume", "typed", "--exit", "--json", "-r", "auto").out)
+    row["value_schema"]["id"] = other
+    assert warnings_of("produce plain --json -r auto", json.dumps(row)) == ""
+    assert cluster.records("plain")[0].value == id_prefix(other) + b"\2\nhello"
+
+
+def test_an_edited_context_overrides_the_fingerprint(cluster):
+    row = json.loads(klamm("consume", "typed", "--exit", "--json", "-r", "auto").out)
+    row["value_schema"]["context"] = ".team"
+    assert register(cluster, ":.team:other-value", ["null", "string"]) == row["value_schema"]["id"]
+    assert warnings_of("produce plain --json -r auto", json.dumps(row)) == ""
+    assert cluster.records("plain")[0].value.endswith(b"\2\nhello")
+
+
+def test_missing_fingerprints_list_the_registry_once():
+    asked = []
+
+    def registry(request):
+        asked.append(request.path)
+        return Response(200, b"[]") if request.path == "/schemas" else Response(404, b"{}")
+
+    finder = SchemaFinder(Schemas(registry), "t")
+    for number in range(5):
+        assert run_to_completion(finder.find(Fingerprint(f"{number:016x}", number, ""), "value")) is None
+    assert asked.count("/schemas") == 3  # the subject, the subject in any context, and all
 
 
 def test_fingerprints_ignore_only_the_layout():

@@ -16,7 +16,7 @@ from klamm.record_tools.write_check.check import TargetRegistry, WriteCheck
 from klamm.record_tools.write_check.facts import Origin, WritePlan
 from klamm.record_tools.write_check.verdicts import Doubt
 from klamm.schemas.exact_json import is_json
-from klamm.schemas.exported_records import CSV_HEADER, KCAT_START, fingerprints_in
+from klamm.schemas.exported_records import CSV_HEADER, KCAT_START
 from klamm.schemas.record_json import PARTS
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ class InputWarnings:
         reversal = self.check.records.add_origin(origin, record.key)
         if reversal and "value_kind" in row and self._line_count <= _REFUSED_LINES:
             raise ReversedExport(f'{reversal}: remove the field "offset", or export with "oldest first"')
-        self.check.records.add_foreign_ids(record, origin.topic, fingerprints_in(row, self._parts_with_own_ids))
+        self.check.records.add_foreign_ids([record], [row], self._parts_with_own_ids)
 
     def check_records(self) -> None:
         """Check the records of the lines since the last call, before they are sent."""

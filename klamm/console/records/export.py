@@ -13,6 +13,7 @@ from klamm.kproto.records import Record
 from klamm.record_tools.formats import NUMBERS
 from klamm.schemas.exact_json import is_json
 from klamm.schemas.exported_records import SCHEMA_KINDS, raw_entry
+from klamm.schemas.fingerprints import fingerprint_field
 from klamm.schemas.record_json import PARTS
 
 if TYPE_CHECKING:
@@ -52,7 +53,7 @@ def raw_field(row: Json, record: Record, schemas: Schemas) -> Work[Json]:
     for part in PARTS:
         shown, entry = row[part], entries[part]
         if entry is not None and "schema" in shown:
-            entry["fingerprint"] = yield from schemas.fingerprint(shown["schema"], shown.get("subject", ""))
+            entry["fingerprint"] = yield from fingerprint_field(schemas, shown["schema"], shown.get("subject", ""))
             if "message" in shown:
                 entry["message"] = shown["message"]
     for index, kind in enumerate(row.get("header_kinds", ())):

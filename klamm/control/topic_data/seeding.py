@@ -99,7 +99,6 @@ def _check(
     from klamm.record_tools.write_check.check import TargetRegistry, WriteCheck  # startup must not import these
     from klamm.record_tools.write_check.facts import WritePlan
     from klamm.record_tools.write_check.verdicts import Doubt
-    from klamm.schemas.exported_records import fingerprints_in
 
     advice = {
         Doubt.FOREIGN_SCHEMA: "Register the source's schemas with their ids, or declare the records in a TOML seed",
@@ -115,8 +114,8 @@ def _check(
     for start in range(0, len(records), _RECORDS_PER_STEP):
         chunk = records[start : start + _RECORDS_PER_STEP]
         if is_dump and has_registry:
-            for record, item in zip(chunk, rows.items[start : start + _RECORDS_PER_STEP], strict=True):
-                check.records.add_foreign_ids(record, name, fingerprints_in(item if isinstance(item, dict) else {}))
+            items = rows.items[start : start + _RECORDS_PER_STEP]
+            check.records.add_foreign_ids(chunk, [item if isinstance(item, dict) else {} for item in items])
         yield from check.records.add_records(chunk)
         yield
     for warning in (yield from check.before_writing([], context.clock.time_ms())):

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.key_placement import KEY_BYTES_MAX, KeyPlacement
 from klamm.client.partitioners import HASHES, JAVA
-from klamm.schemas.record_json import apparent_schema_id
+from klamm.schemas.exported_records import source_digest
+from klamm.schemas.record_json import PARTS, apparent_schema_id
 from klamm.schemas.wire_prefix import naming_header, read_header
 from klamm.tuples import NamedTuple
 
@@ -186,16 +187,22 @@ class InputFacts:
             self.reversal = self.reversal or reversal
         return reversal
 
-    def add_foreign_ids(self, record: NewRecord, source_topic: str | None, fingerprints: Mapping[str, str]) -> None:
-        """Add the schema ids of a record that may come from another registry.
+    def add_foreign_ids(
+        self, records: Sequence[NewRecord], rows: Sequence[dict[str, Any]], parts: Iterable[str] = PARTS
+    ) -> None:
+        """Add the schema ids in `parts` of records that may come from another registry. `rows` are their lines."""
+        for record, row in zip(records, rows, strict=True):
+            for part in parts:
+                data = record.key if part == "key" else record.value
+                tag = schema_tag(part, data, record.headers)
+                if tag is not None and tag not in self.schema_uses and len(self.schema_uses) < _SCHEMA_USES_MAX:
+                    if (digest := source_digest(row, part, tag.name)) is not None:
+                        self.schema_uses[tag] = SchemaUse(data or b"", record.headers, _topic_of(row), digest)
 
-        `fingerprints` has an entry for each part that keeps its schema, which is "" if the dump has no fingerprint.
-        """
-        for part, fingerprint in fingerprints.items():
-            data = record.key if part == "key" else record.value
-            tag = schema_tag(part, data, record.headers)
-            if tag is not None and tag not in self.schema_uses and len(self.schema_uses) < _SCHEMA_USES_MAX:
-                self.schema_uses[tag] = SchemaUse(data or b"", record.headers, source_topic, fingerprint)
+
+def _topic_of(row: dict[str, Any]) -> str | None:
+    topic = row.get("topic")
+    return topic if isinstance(topic, str) else None
 
 
 class Registered(NamedTuple):
