@@ -12,9 +12,11 @@ from klamm.cli import advisory_client
 from klamm.cli.commands import registry_hints
 from klamm.http.message import Response
 from klamm.record_tools.write_check import check
+from klamm.record_tools.write_check.facts import InputFacts
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.fingerprints import Fingerprint, SchemaFinder, fingerprint_of
 from klamm.schemas.lookup import Schemas
+from klamm.schemas.record_json import as_base64
 from klamm.schemas.wire_prefix import id_prefix
 from klamm.testing import Cluster
 from tests.console.running import Console
@@ -88,6 +90,34 @@ def test_an_id_whose_schema_does_not_fit_the_bytes(cluster):
 def test_a_long_key_is_not_a_schema_id(cluster):
     keys = [(20_000_000).to_bytes(8), (7 << 24).to_bytes(8), (1).to_bytes(8)]
     assert warnings_of("produce plain --json", dump(*({"key": key.decode()} for key in keys))) == ""
+
+
+def binary(data):
+    return {"base64": as_base64(data)}
+
+
+def test_a_value_of_eight_bytes_is_a_long_unless_a_schema_fits_it(cluster):
+    prefix = id_prefix(register(cluster, "refunds-value", longs("Refund", "order", "refunded")))
+    payment, number = ({"value": binary(prefix + end)} for end in (b"\2\xbc\5", b"\2\2\2"))
+    assert "which is Refund" in warnings_of("produce keyed --json", dump(payment))
+    assert warnings_of("produce plain --json", dump(payment, number)) == ""
+
+
+def test_binary_data_that_begins_like_an_id(cluster):
+    window = ago(0).to_bytes(8)
+    starts = [number.to_bytes(4) for number in range(1, 200)] + [(20_000_000).to_bytes(8)]
+    windowed = [{"key": binary(start + window)} for start in starts]
+    assert warnings_of("produce plain --json", dump(*windowed)) == ""
+    uuids = [binary(bytes([number]) * 2 + bytes(range(1, 15))) for number in range(200)]
+    assert warnings_of("produce plain --json", dump(*({"key": each, "value": each} for each in uuids))) == ""
+    # The keys' many ids must not crowd out a value's.
+    assert "a value has" in warnings_of("produce plain --json", dump(*windowed, *[{"value": "\0\0\0\0\x63\1"}] * 9))
+
+
+def test_keys_of_a_topic_with_a_key_subject_are_checked(cluster):
+    prefix = id_prefix(register(cluster, "plain-key", "string"))
+    assert warnings_of("produce plain --json", dump({"key": binary(prefix + b"\2a" + ago(0).to_bytes(8))})) == ""
+    assert "does not have" in warnings_of("produce plain --json", dump({"key": binary(id_prefix(99) + b"\2a")}))
 
 
 def test_ids_that_cannot_be_looked_up(cluster, monkeypatch):
@@ -218,6 +248,19 @@ def test_a_key_from_two_partitions_needs_the_order_of_its_timestamps(cluster):
     assert warnings_of("produce plain --json --partitioner java", dump(newer, older | {"key": "b"})) == ""
 
 
+def test_one_chosen_partition_merges_the_sources(cluster):
+    older, newer = ({"key": "a", "partition": index, "timestamp": ago(2 - index)} for index in range(2))
+    assert "partitions 0 and 1 of old" in warnings_of("produce keyed --json -p 0", dump(newer, older))
+    assert warnings_of("produce keyed --json -p 0", dump(older, newer)) == ""
+
+
+def test_a_dump_is_checked_by_chunks(cluster, monkeypatch):
+    calls = []
+    monkeypatch.setattr(InputFacts, "add_source_keys", lambda *arguments: calls.append(arguments))
+    assert warnings_of("produce keyed --json", dump(*({"partition": number % 2} for number in range(50)))) == ""
+    assert len(calls) == 2
+
+
 # -- what the check asks
 
 
@@ -257,5 +300,5 @@ def test_a_user_who_may_only_write_sends_no_denied_request():
 @pytest.mark.parametrize("text", ["2026-12-24", "007", "1.2.3", "truefalse", "12:30"])
 def test_a_word_is_not_split_into_documents(cluster, text):
     done = klamm("produce", "plain", "--documents", stdin=f'1 2 {{}}{{}}"a"[3,4]\n{text}\n')
-    assert done.status == 1 and "line 2: invalid JSON" in done.err
+    assert done.status == 2 and "line 2: invalid JSON" in done.err
     assert [each.value for each in cluster.records("plain")] == [b"1", b"2", b"{}", b"{}", b'"a"', b"3", b"4"]

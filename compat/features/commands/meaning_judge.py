@@ -85,7 +85,8 @@ class Case(NamedTuple):
     key: Schema | None = None
     content: Callable[[int], Any] = lambda number: {"account": number, "cents": 10**12}
     has_id_in_header: bool = False
-    is_registered_in_target: bool = True
+    has_subject: bool = True
+    """Whether the target's subjects have the schemas."""
     earlier_version: Schema | None = None
     """A version that the target's subject has before the right one."""
     splits_keys: bool = False
@@ -96,12 +97,15 @@ class Case(NamedTuple):
 
 CASES = {
     "avro": Case("schema", _PAYMENT, _PAYMENT_KEY),
+    "eight-bytes": Case(
+        "schema", _PAYMENT, content=lambda number: {"account": number, "cents": 350}, has_subject=False
+    ),
     "reference": Case("schema", _priced("subject-2"), content=lambda number: {"price": {"cents": number}}),
     "protobuf": Case("schema", _proto("Refunded", "Paid"), content=lambda number: Paid(cents=number + 1)),
     "json-schema": Case("schema", _json("Paid", "integer")),
     "header": Case("schema", _PAYMENT, has_id_in_header=True),
     "versions": Case("schema", _SWAPPED[0], earlier_version=_SWAPPED[1]),
-    "unregistered": Case("schema", _avro("Unregistered", "account", "cents"), is_registered_in_target=False),
+    "unregistered": Case("schema", _avro("Unregistered", "account", "cents"), has_subject=False),
     "split-keys": Case("order", splits_keys=True),
     "updates": Case("partition ", updates_target=True),
     "old": Case("retention", age_ms=10 * _DAY_MS),
@@ -211,7 +215,7 @@ class Judge:
     def new_target(self, cluster: Cluster, name: str) -> str:
         case, topic = CASES[name], f"to{next(self._numbers)}"
         cluster.create_topic(topic, PARTITIONS)
-        if case.is_registered_in_target:
+        if case.has_subject:
             self._register(cluster, topic, case)
         if case.updates_target:
             producer = Producer(cluster.client_config)

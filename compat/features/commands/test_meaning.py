@@ -9,6 +9,7 @@ from tests.sampling import each_value_once
 WITH_SCHEMAS = ["avro", "reference", "protobuf", "json-schema", "header", "versions"]
 FIXED_FAULTS = [
     ("raw", "avro"),
+    ("raw", "eight-bytes"),
     ("raw", "old"),
     ("raw-same", "updates"),
     ("raw-registry", "split-keys"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import re
 import time
+from itertools import compress
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.advisory_client import AdvisoryClient
@@ -13,7 +14,7 @@ from klamm.cli.commands.registry_hints import brokers_registry, hint_for_produce
 from klamm.cli.connecting import report
 from klamm.client.blocking import Client
 from klamm.record_tools.write_check.check import TargetRegistry, WriteCheck
-from klamm.record_tools.write_check.facts import Origin, WritePlan
+from klamm.record_tools.write_check.facts import WritePlan
 from klamm.record_tools.write_check.verdicts import Doubt
 from klamm.schemas.exact_json import is_json
 from klamm.schemas.exported_records import CSV_HEADER, KCAT_START
@@ -47,13 +48,14 @@ class ReversedExport(Exception):
 
 
 class InputWarnings:
-    """Checks each line before it is sent, and prints each warning once. Close it after the last line."""
+    """Checks each chunk of lines before it is sent, and prints each warning once. Close it after the last line."""
 
     def __init__(self, client: Client, args: argparse.Namespace, plan: WritePlan, schemas: SchemaInput | None) -> None:
         self._client, self._args, self._schemas = client, args, schemas
         self._advisory = AdvisoryClient(client)
         self.check = WriteCheck(plan, self._advisory.run, _ADVICE, self._find_registry)
         self._records: list[NewRecord] = []
+        self._rows: list[dict[str, Any]] = []
         self._line_count = 0
         self._first_lines: list[bytes] = []
         self._checks_schema = True
@@ -69,25 +71,23 @@ class InputWarnings:
         if len(self._first_lines) == 2 and _begins_document(*self._first_lines):
             report("each line is read on its own, although the first ones are one JSON document: pass --documents")
 
-    def check_line(self, line: bytes, row: dict[str, Any], record: NewRecord) -> None:
-        """Check a valid line and its record. With --json, `row` has the line's fields."""
-        self._line_count += 1
-        self._records.append(record)
-        if self._line_count == 1 and not self._args.json:
+    def add_line(self, line: bytes, row: dict[str, Any], record: NewRecord) -> None:
+        """Keep a valid line's record for `check_records`. With --json, `row` has the line's fields."""
+        if not self._line_count and not self._records and not self._args.json:
             self._check_format(line)
-        if not isinstance(row.get("offset"), int):
-            self._check_schema()
-            return
-        topic = row.get("topic")
-        origin = Origin(topic if isinstance(topic, str) else None, row.get("partition"), row["offset"])
-        reversal = self.check.records.add_origin(origin, record.key)
-        if reversal and "value_kind" in row and self._line_count <= _REFUSED_LINES:
-            raise ReversedExport(f'{reversal}: remove the field "offset", or export with "oldest first"')
-        self.check.records.add_foreign_ids([record], [row], self._parts_with_own_ids)
+        self._records.append(record)
+        self._rows.append(row)
 
     def check_records(self) -> None:
-        """Check the records of the lines since the last call, before they are sent."""
-        records, self._records = self._records, []
+        """Check the records of the lines since the last call, before they are sent. Raises ReversedExport."""
+        records, rows = self._records, self._rows
+        self._records, self._rows = [], []
+        is_dumped = [isinstance(row.get("offset"), int) for row in rows]
+        if not all(is_dumped):
+            self._check_schema()
+        if any(is_dumped):
+            self._check_dump(list(compress(records, is_dumped)), list(compress(rows, is_dumped)))
+        self._line_count += len(records)
         for warning in self._client.run(self.check.before_writing(records, time.time_ns() // 1_000_000)):
             report(warning)
 
@@ -97,6 +97,12 @@ class InputWarnings:
 
     def close(self) -> None:
         self._advisory.close()
+
+    def _check_dump(self, records: list[NewRecord], rows: list[dict[str, Any]]) -> None:
+        for index, reversal in sorted(self.check.records.add_origins(records, rows).items()):
+            if "value_kind" in rows[index] and self._line_count + index < _REFUSED_LINES:
+                raise ReversedExport(f'{reversal}: remove the field "offset", or export with "oldest first"')
+        self.check.records.add_foreign_ids(records, rows, self._parts_with_own_ids)
 
     def _check_format(self, line: bytes) -> None:
         if _JSON_RECORD.match(line) or KCAT_START.match(line):

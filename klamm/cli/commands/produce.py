@@ -345,7 +345,7 @@ def _parser(
             missing.add(partition)
             partition = None
         record = NewRecord(partition, record.key, record.value, (*record.headers, *args.header), record.timestamp_ms)
-        warnings.check_line(line, row, record)
+        warnings.add_line(line, row, record)
         return record
 
     return parse

@@ -55,7 +55,8 @@ class WriteCheck:
         self.target = TargetFacts()
         self._permissions: int | None = None
         self._registry: TargetRegistry | None = None
-        self._asked_tags: set[SchemaTag] = set()
+        self._asked_tags: set[tuple[SchemaTag, bool]] = set()
+        """Each tag with its `may_be_chance`, because later records can settle that."""
         self._reported: set[tuple[Doubt, str]] = set()
 
     def before_writing(self, records: Sequence[NewRecord], now_ms: int) -> Work[list[str]]:
@@ -96,13 +97,13 @@ class WriteCheck:
             target.is_registry_unknown = self._registry.is_unknown
         schemas = self._registry.schemas
         for tag, use in records.schema_uses.items():
-            if schemas is None or tag in self._asked_tags:
+            if schemas is None or (tag, use.may_be_chance) in self._asked_tags:
                 continue
-            self._asked_tags.add(tag)
+            self._asked_tags.add((tag, use.may_be_chance))
             try:
-                if tag.may_be_long and (yield from target_queries.has_subject(schemas, f"{topic}-{tag.part}")):
+                if use.may_be_chance and (yield from target_queries.has_subject(schemas, f"{topic}-{tag.part}")):
                     target.parts_with_subject.add(tag.part)
-                if not tag.may_be_long or use.fingerprint or tag.part in target.parts_with_subject:
+                if not use.is_long_key(tag.part) or tag.part in target.parts_with_subject:
                     target.registered[tag] = yield from target_queries.registered(schemas, topic, tag, use)
             except _FAILURES:
                 schemas, self._registry = None, TargetRegistry()  # each further id would wait for it again

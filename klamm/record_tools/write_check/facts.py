@@ -24,6 +24,11 @@ _CHECKED_KEYS: Final = 1000
 _TRACKED_KEYS: Final = 20_000
 """How many keys' source partitions are remembered. Later keys are only compared with these."""
 _SCHEMA_USES_MAX: Final = 100
+"""How many schema ids of the keys, and of the values, are looked up."""
+_CHANCE_USES_MAX: Final = 10
+"""The lower limit for ids that may be chance, because binary keys can look like thousands of ids."""
+_SAMPLES: Final = 10
+_RARE_SHARE: Final = 0.01
 _LONG_BYTES: Final = 8
 
 
@@ -77,17 +82,23 @@ class SchemaTag(NamedTuple):
 
     part: str
     name: int | UUID
-    may_be_long: bool
-    """Whether the key or value may just be a 64-bit number, such as 20,000,000, which begins like schema id 1."""
 
 
 class SchemaUse(NamedTuple):
-    """The first key or value with a certain tag. `fingerprint` is that of its schema in the source, or ""."""
+    """The first key or value with a certain tag. `fingerprint` is the hash of its schema in the source, or ""."""
 
     data: bytes
     headers: Headers
     source_topic: str | None
     fingerprint: str
+    may_be_chance: bool = False
+    """Whether the data may have no schema, and only begin like an id. A warning then needs more evidence."""
+    others: Sequence[bytes] = ()
+    """If it `may_be_chance`, some further keys or values with the tag."""
+
+    def is_long_key(self, part: str) -> bool:
+        """Return whether this is probably a 64-bit key. Those are so common that decoding one proves nothing."""
+        return self.may_be_chance and part == "key" and len(self.data) == _LONG_BYTES
 
 
 def schema_tag(part: str, data: bytes | None, headers: Headers) -> SchemaTag | None:
@@ -95,7 +106,7 @@ def schema_tag(part: str, data: bytes | None, headers: Headers) -> SchemaTag | N
         return None
     header = naming_header(part, headers)
     name = read_header(header) if header else apparent_schema_id(data)
-    return None if name is None else SchemaTag(part, name, not header and len(data) == _LONG_BYTES)
+    return None if name is None else SchemaTag(part, name)
 
 
 class InputFacts:
@@ -171,33 +182,78 @@ class InputFacts:
         elif len(partitions) < _TRACKED_KEYS:
             partitions.update(dict.fromkeys(map(hash, filter(None, keys)), partition))
 
-    def add_origin(self, origin: Origin, key: bytes | None) -> Reversal | None:
-        """Add where the next record of a dump comes from. Returns the reversal if its offset goes backwards."""
-        topic, partition, offset = origin
-        if topic == self._plan.topic:
-            self.own_offsets.setdefault(partition or 0, offset)
-        if partition is not None:
-            self.add_source_keys(topic, partition, (key,))
-        previous = self._last_offsets.get((topic, partition), offset)
-        self._last_offsets[topic, partition] = offset
-        if offset >= previous:
-            return None
-        reversal = Reversal(origin, previous)
-        if partition is not None:  # without it, the lines may come from several partitions
-            self.reversal = self.reversal or reversal
-        return reversal
+    def add_origins(self, records: Sequence[NewRecord], rows: Sequence[dict[str, Any]]) -> dict[int, Reversal]:
+        """Add where the next records of a dump come from. `rows` are their lines, which all have an offset.
+
+        Returns the first reversal of each partition whose offsets go backwards, under the index of its line.
+        """
+        indexes_by_source = defaultdict(list)
+        for index, row in enumerate(rows):
+            indexes_by_source[_topic_of(row), row.get("partition")].append(index)
+        reversals = {}
+        for (topic, partition), indexes in indexes_by_source.items():
+            offsets = [rows[index]["offset"] for index in indexes]
+            if topic == self._plan.topic:
+                self.own_offsets.setdefault(partition or 0, offsets[0])
+            if partition is not None:
+                self.add_source_keys(topic, partition, [records[index].key for index in indexes])
+                if {records[index].partition for index in indexes} - {partition, None}:  # as with `produce -p`
+                    self.has_new_partitions = True
+            offsets.insert(0, self._last_offsets.get((topic, partition), offsets[0]))
+            self._last_offsets[topic, partition] = offsets[-1]
+            if offsets != sorted(offsets):
+                place = next(place for place in range(len(indexes)) if offsets[place + 1] < offsets[place])
+                reversal = Reversal(Origin(topic, partition, offsets[place + 1]), offsets[place])
+                reversals[indexes[place]] = reversal
+                if partition is not None:  # without it, the lines may come from several partitions
+                    self.reversal = self.reversal or reversal
+        return reversals
 
     def add_foreign_ids(
         self, records: Sequence[NewRecord], rows: Sequence[dict[str, Any]], parts: Iterable[str] = PARTS
     ) -> None:
         """Add the schema ids in `parts` of records that may come from another registry. `rows` are their lines."""
-        for record, row in zip(records, rows, strict=True):
-            for part in parts:
-                data = record.key if part == "key" else record.value
-                tag = schema_tag(part, data, record.headers)
-                if tag is not None and tag not in self.schema_uses and len(self.schema_uses) < _SCHEMA_USES_MAX:
-                    if (digest := source_digest(row, part, tag.name)) is not None:
-                        self.schema_uses[tag] = SchemaUse(data or b"", record.headers, _topic_of(row), digest)
+        for part in parts:
+            column = [each.key for each in records] if part == "key" else [each.value for each in records]
+            indexes_by_tag = defaultdict(list)
+            for index, data in enumerate(column):
+                headers = records[index].headers
+                if (headers or (data and not data[0])) and (tag := schema_tag(part, data, headers)):
+                    indexes_by_tag[tag].append(index)
+            share = sum(map(len, indexes_by_tag.values())) / max(len(column) - column.count(None), 1)
+            for tag, indexes in indexes_by_tag.items():
+                if tag not in self.schema_uses or self.schema_uses[tag].may_be_chance:
+                    lines = [(column[index] or b"", records[index].headers, rows[index]) for index in indexes]
+                    if use := _first_use(tag, lines, is_rare=share < _RARE_SHARE):
+                        self._add_use(tag, use)
+
+    def _add_use(self, tag: SchemaTag, use: SchemaUse) -> None:
+        if tag in self.schema_uses:
+            is_wanted = not use.may_be_chance
+        else:
+            count = sum(known.part == tag.part for known in self.schema_uses)
+            is_wanted = count < (_CHANCE_USES_MAX if use.may_be_chance else _SCHEMA_USES_MAX)
+        if is_wanted:
+            self.schema_uses[tag] = use
+
+
+def _first_use(
+    tag: SchemaTag, lines: Sequence[tuple[bytes, Headers, dict[str, Any]]], *, is_rare: bool
+) -> SchemaUse | None:
+    """Describe the first of a tag's lines that has kept its source's id, if there is one."""
+    for data, headers, row in lines:
+        digest = source_digest(row, tag.part, tag.name)
+        if digest is None:
+            continue
+        use = SchemaUse(data, headers, _topic_of(row), digest)
+        if digest or naming_header(tag.part, headers):
+            return use
+        # Keys are often binary: Streams' windowed key for the integer 7 begins like id 1792. The long 20,000,000
+        # begins like id 1. One of 65,536 random values, such as UUIDs, begins like an id too.
+        if tag.part == "key" or is_rare or all(len(each) == _LONG_BYTES for each, _, _ in lines):
+            return use._replace(may_be_chance=True, others=[each for each, _, _ in lines[1:_SAMPLES]])
+        return use
+    return None
 
 
 def _topic_of(row: dict[str, Any]) -> str | None:
@@ -212,6 +268,8 @@ class Registered(NamedTuple):
     subjects: Sequence[str] | None
     fingerprint: str
     can_decode: bool
+    is_exact: bool = False
+    """For data that may be chance, whether all samples decode, and then encode to the same bytes again."""
 
 
 class TopicSettings(NamedTuple):

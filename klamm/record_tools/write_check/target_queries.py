@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from klamm.client.reading import Consumed
     from klamm.kproto.records import Headers
     from klamm.runtime.steps import Work
-    from klamm.schemas.lookup import Schemas
+    from klamm.schemas.lookup import Form, Schemas
 
     Tags = Mapping[SchemaTag, Mapping[bytes, Headers]]
 
@@ -28,6 +28,8 @@ _SETTINGS: Final = ("cleanup.policy", "retention.ms", "message.timestamp.type")
 _START_BYTES: Final = 16
 """Enough for a schema id and the indexes of a nested Protobuf message."""
 _NOT_FOUND: Final = 404
+_WINDOW_BYTES: Final = (0, 8, 12, 16)
+"""What Kafka Streams appends to a key: nothing, a window's start, also a sequence number, or a session's bounds."""
 
 
 def topic_settings(topic: str) -> Operation[TopicSettings]:
@@ -99,8 +101,23 @@ def registered(schemas: Schemas, topic: str, tag: SchemaTag, use: SchemaUse) -> 
         query = f"&subject={quote(schema.context, safe='')}" if schema.context else ""
         names = yield from schemas.ask(f"/schemas/ids/{schema.id}/subjects?deleted=true{query}")
         subjects = [name.removeprefix(schema.context) for name in names]
+    samples, is_exact = [use.data, *use.others], False
     with suppress(ValueError):
-        yield from schemas.convert(lambda: form.read(use.data, is_readable=False), len(use.data))
-        can_decode = True
-    fingerprint = yield from schemas.fingerprint(schema.id, schema.context)
-    return Registered(form.codec.name, subjects, fingerprint, can_decode)
+        can_decode = yield from schemas.convert(lambda: _fits(form, tag.part, use.data, is_exact=False), len(use.data))
+        if use.may_be_chance:
+            is_exact = yield from schemas.convert(
+                lambda: all(_fits(form, tag.part, each, is_exact=True) for each in samples), sum(map(len, samples))
+            )
+    fingerprint = (yield from schemas.fingerprint(schema.id, schema.context)) if use.fingerprint else ""
+    return Registered(form.codec.name, subjects, fingerprint, can_decode, is_exact)
+
+
+def _fits(form: Form, part: str, data: bytes, *, is_exact: bool) -> bool:
+    """Return whether a schema decodes the data, and with `is_exact` also encodes the result to the same bytes."""
+    for suffix_bytes in _WINDOW_BYTES if part == "key" else (0,):
+        content = data[: max(len(data) - suffix_bytes, 0)]
+        with suppress(ValueError):
+            decoded = form.read(content, is_readable=True)
+            if not is_exact or form.write(decoded) == content:
+                return True
+    return False

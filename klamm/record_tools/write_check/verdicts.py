@@ -61,14 +61,15 @@ def judge(plan: WritePlan, records: InputFacts, target: TargetFacts, now_ms: int
 
 def _judge_schemas(plan: WritePlan, records: InputFacts, target: TargetFacts) -> Iterator[Finding]:
     for tag, use in records.schema_uses.items():
-        # A number that only looks like an id is far more common than a tiny value in a topic without a subject.
-        if tag.may_be_long and not use.fingerprint and tag.part not in target.parts_with_subject:
+        # Data that may only look like an id needs a subject that expects one, or a schema that fits it exactly.
+        found = target.registered.get(tag)
+        if use.may_be_chance and tag.part not in target.parts_with_subject and not (found and found.is_exact):
             continue
         is_certain = use.fingerprint or isinstance(tag.name, UUID)
         start = f"a {tag.part} has {'' if is_certain else 'what looks like '}{_tag_text(tag)}"
         is_usual = tag in (target.recent_tags or ())
         if tag in target.registered:
-            if problem := _schema_problem(plan, tag, use, target.registered[tag], is_usual):
+            if problem := _schema_problem(plan, tag, use, found, is_usual):
                 yield Finding(Doubt.FOREIGN_SCHEMA, f"{start}, {problem}", tag.part)
         elif target.is_registry_unknown and not is_usual:
             text = f"{start}, which klamm cannot look up: in another registry than the source's, it is another schema"
