@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final
 
 from klamm.client.offsets import log_ranges
-from klamm.client.operation import Denied, Operation
+from klamm.client.operation import Denied, Operation, ReadClock
 from klamm.client.partitioners import HASHES
+from klamm.client.producing import record_size
 from klamm.client.reading import Consumed, Reader
 from klamm.client.routing import find_topic
+from klamm.tuples import NamedTuple
 
 AUTO: Final = "auto"
 SAME: Final = "same"
@@ -111,7 +114,19 @@ def find_placement(topic: str) -> Operation[KeyPlacement]:
     return placement
 
 
-def read_recent(topic: str, partition_count: int, visit: Callable[[Consumed], object]) -> Operation[None]:
+class ReadLimit(NamedTuple):
+    """When to stop reading: after this many bytes of records, or after this time."""
+
+    size_bytes: float = math.inf
+    time_ms: float = math.inf
+
+
+_NO_LIMIT: Final = ReadLimit()
+
+
+def read_recent(
+    topic: str, partition_count: int, visit: Callable[[Consumed], object], limit: ReadLimit = _NO_LIMIT
+) -> Operation[None]:
     """Call `visit` with the last records of some partitions. Raises KafkaError."""
     ranges = yield from log_ranges([(topic, index) for index in range(partition_count)], is_partial=True)
     filled = [partition for partition, (start, end) in ranges.items() if start < end][:_PARTITIONS_MAX]
@@ -121,10 +136,14 @@ def read_recent(topic: str, partition_count: int, visit: Callable[[Consumed], ob
         starts[partition] = max(start, end - _RECORDS_PER_PARTITION)
         ends[partition] = end
     reader = Reader(starts, ends)
-    empty_reads = 0
+    empty_reads = size_bytes = 0
+    deadline_ms = math.inf if limit is _NO_LIMIT else (yield ReadClock()) + limit.time_ms
     while not reader.is_done and empty_reads < _EMPTY_READS_MAX:
         records = yield from reader.read(wait_ms=100)
         empty_reads = 0 if records else empty_reads + 1
         for each in records:
             visit(each)
+            size_bytes += record_size(each.record)
             yield
+        if limit is not _NO_LIMIT and (size_bytes >= limit.size_bytes or (yield ReadClock()) >= deadline_ms):
+            return

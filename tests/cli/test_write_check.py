@@ -4,14 +4,17 @@ import json
 import time
 from contextlib import closing
 from http.client import HTTPConnection
+from itertools import count
+from types import SimpleNamespace
 
 import pytest
 
 from compat.features.commands.in_process import klamm
 from klamm.cli import advisory_client
 from klamm.cli.commands import registry_hints
+from klamm.client.key_placement import KeyPlacement
 from klamm.http.message import Response
-from klamm.record_tools.write_check import check
+from klamm.record_tools.write_check import check, target_queries
 from klamm.record_tools.write_check.facts import InputFacts
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.fingerprints import Fingerprint, SchemaFinder, fingerprint_of
@@ -42,6 +45,9 @@ def running():
 def patient(monkeypatch):
     monkeypatch.setattr(advisory_client, "_TIMEOUT_S", 30)
     monkeypatch.setattr(registry_hints, "_TIMEOUT_S", 30)
+    monkeypatch.setattr(registry_hints, "_SCHEMA_TIMEOUT_S", 30)
+    monkeypatch.setattr(check, "_BUDGET_MS", 30_000)
+    monkeypatch.setattr(target_queries, "_READ_LIMIT", target_queries._READ_LIMIT._replace(time_ms=30_000))
 
 
 @pytest.fixture
@@ -268,6 +274,37 @@ def test_input_without_keys_timestamps_and_ids_needs_no_lookup(cluster, monkeypa
     monkeypatch.setattr(advisory_client.AdvisoryClient, "run", lambda *_: pytest.fail("it has asked the cluster"))
     assert warnings_of("produce keyed", "a") == warnings_of("produce plain -K :", "a:b") == ""
     assert warnings_of("produce keyed --json", dump({})) == ""
+
+
+def test_only_a_warning_reads_within_a_limit(cluster, monkeypatch):
+    cluster.produce("keyed", records=[{"key": f"k{number}", "value": b"x" * 500_000} for number in range(12)])
+    seen, add = set(), KeyPlacement.add
+    monkeypatch.setattr(KeyPlacement, "add", lambda self, key, index: (seen.add(key), add(self, key, index)))
+    warnings_of("produce keyed -k k0", "x")
+    assert 0 < len(seen) <= 6
+    warnings_of("produce keyed -k k0 --partitioner auto", "x")
+    assert len(seen) == 12
+
+
+def test_no_lookup_begins_after_the_time_is_used_up(cluster, monkeypatch):
+    monkeypatch.setattr(check, "_BUDGET_MS", 1e-9)  # enough to begin the first, which asks for the permissions
+    assert warnings_of("produce plain --json", dump({"timestamp": ago(10)})) == ""
+
+
+def test_a_slow_registry_gets_one_timeout_for_all_ids(cluster, monkeypatch):
+    monkeypatch.setattr(registry_hints, "time", SimpleNamespace(monotonic=count(step=10).__next__))
+    said = warnings_of("produce plain --json", dump(*({"value": binary(id_prefix(50 + n) + b"x")} for n in range(9))))
+    assert "cannot look up" in said and len(cluster.records("plain")) == 9
+
+
+@pytest.mark.parametrize("error", [ConnectionRefusedError, TimeoutError])
+def test_a_registry_that_does_not_respond_fails_no_write(cluster, monkeypatch, error):
+    def send(*_, **__):
+        raise error
+
+    monkeypatch.setattr(registry_hints, "_send", send)
+    assert warnings_of("produce plain", "x") == ""
+    assert "cannot look up" in warnings_of("produce plain --json", dump({"value": binary(id_prefix(50) + b"x")}))
 
 
 def test_a_tests_produce_is_not_checked(cluster, monkeypatch):

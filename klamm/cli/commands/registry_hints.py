@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import argparse
 import json
+import time
 from contextlib import suppress
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.commands.parts import registry_url
 from klamm.cli.connecting import parse_bootstrap
@@ -23,8 +24,12 @@ from klamm.record_tools.write_check.check import TargetRegistry
 from klamm.schemas.record_json import PARTS, apparent_schema_id
 from klamm.schemas.wire_prefix import header_name, naming_header
 
+if TYPE_CHECKING:
+    from klamm.http.message import Request, Response
+
 _TIMEOUT_S: Final = 0.5
 _SCHEMA_TIMEOUT_S: Final = 2.0
+"""The time for all requests of the write check to a registry that the user has not named."""
 _FAILURES: Final = (KafkaError, ProtocolError, OSError, ValueError)
 
 
@@ -70,11 +75,28 @@ def brokers_registry(client: Client, args: argparse.Namespace) -> TargetRegistry
         if registry is not None and not registry.url:
             return TargetRegistry()  # klamm without a registry
         if registry is not None and is_confirmed(registry, _TIMEOUT_S):
-            from klamm.http.message import Response
             from klamm.schemas.lookup import Schemas  # imported late: it loads asyncio
 
-            return TargetRegistry(Schemas(lambda request: Response(*_send(registry, request.path, request.query))))
+            return TargetRegistry(Schemas(_LimitedRequests(registry)))
     return TargetRegistry(is_unknown=True)
+
+
+class _LimitedRequests:
+    """Sends requests to a registry, and raises TimeoutError once all of them together have used up their time."""
+
+    def __init__(self, registry: NamedRegistry) -> None:
+        self._registry, self._left_s = registry, _SCHEMA_TIMEOUT_S
+
+    def __call__(self, request: Request) -> Response:
+        from klamm.http.message import Response
+
+        if self._left_s <= 0:
+            raise TimeoutError
+        start_s = time.monotonic()
+        try:
+            return Response(*_send(self._registry, request.path, request.query, timeout_s=self._left_s))
+        finally:
+            self._left_s -= time.monotonic() - start_s
 
 
 def find_registry(client: Client) -> NamedRegistry | None:
@@ -107,9 +129,7 @@ def _get(registry: NamedRegistry, target: str, timeout_s: float) -> Any:
     return json.loads(body)
 
 
-def _send(
-    registry: NamedRegistry, path: str, query: str = "", timeout_s: float = _SCHEMA_TIMEOUT_S
-) -> tuple[int, bytes]:
+def _send(registry: NamedRegistry, path: str, query: str = "", *, timeout_s: float) -> tuple[int, bytes]:
     from klamm.cli.http_access import parse_url, send  # imported late: most commands need no HTTP
 
     url = parse_url(registry.url, is_https=False)

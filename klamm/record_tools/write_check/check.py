@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from klamm.client.key_placement import KeyPlacement
+from klamm.client.operation import ReadClock
 from klamm.client.permissions import MAY_DESCRIBE_CONFIGS, MAY_READ, with_permissions
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.record_tools.write_check import target_queries
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 _FAILURES: Final = (KafkaError, ProtocolError, OSError, ValueError)
+_BUDGET_MS: Final = 2000
+"""No further lookup begins once the earlier ones have taken this long, so a frozen broker costs only one timeout."""
 
 
 class TargetRegistry(NamedTuple):
@@ -53,6 +56,7 @@ class WriteCheck:
         self._plan, self._run, self._advice, self._find_registry = plan, run, advice, find_registry
         self.records = InputFacts(plan)
         self.target = TargetFacts()
+        self._spent_ms = 0.0
         self._permissions: int | None = None
         self._registry: TargetRegistry | None = None
         self._asked_tags: set[tuple[SchemaTag, bool]] = set()
@@ -136,8 +140,18 @@ class WriteCheck:
         return self._permissions < 0 or bool(self._permissions & permission)  # negative: the broker does not tell
 
     def _ask(self, operation: Operation[R], fallback: R) -> Work[R]:
-        try:
-            result: R = yield from self._run(operation)
-        except _FAILURES:
+        if self._spent_ms >= _BUDGET_MS:
             return fallback
+        try:
+            result: R = yield from self._run(self._timed(operation, fallback))
+        except _FAILURES:  # such as a failure to connect, which the next lookup would wait for again
+            self._spent_ms = _BUDGET_MS
+            return fallback
+        return result
+
+    def _timed(self, operation: Operation[R], fallback: R) -> Operation[R]:
+        start_ms, result = (yield ReadClock()), fallback
+        with suppress(*_FAILURES):
+            result = yield from operation
+        self._spent_ms += (yield ReadClock()) - start_ms
         return result

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from klamm.client.configs import TOPIC, describe_configs
-from klamm.client.key_placement import KeyPlacement, read_recent
+from klamm.client.key_placement import KeyPlacement, ReadLimit, read_recent
 from klamm.client.offsets import LATEST, list_offsets
-from klamm.kproto.errors import ProtocolError
+from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.record_tools.write_check.facts import Registered, SchemaTag, SchemaUse, TopicSettings, schema_tag
 from klamm.schemas.wire_prefix import header_name
 
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     Tags = Mapping[SchemaTag, Mapping[bytes, Headers]]
 
 _SETTINGS: Final = ("cleanup.policy", "retention.ms", "message.timestamp.type")
+_READ_LIMIT: Final = ReadLimit(size_bytes=2 * 1024 * 1024, time_ms=500)
+"""A warning is not worth a long wait. This is enough for all recent records if they have up to 2 kB each."""
 _START_BYTES: Final = 16
 """Enough for a schema id and the indexes of a nested Protobuf message."""
 _NOT_FOUND: Final = 404
@@ -47,9 +49,14 @@ def end_offsets(topic: str, partition_count: int) -> Operation[dict[int, int]]:
     return {index: end.offset for (_, index), end in ends.items()}
 
 
+def _read_some(topic: str, partition_count: int, visit: Callable[[Consumed], object]) -> Operation[None]:
+    with suppress(KafkaError):  # the records that have arrived are still evidence
+        yield from read_recent(topic, partition_count, visit, _READ_LIMIT)
+
+
 def recent_keys(topic: str, partition_count: int) -> Operation[KeyPlacement]:
     placement = KeyPlacement(topic, partition_count)
-    yield from read_recent(topic, partition_count, lambda each: placement.add(each.record.key, each.partition_index))
+    yield from _read_some(topic, partition_count, lambda each: placement.add(each.record.key, each.partition_index))
     return placement
 
 
@@ -63,7 +70,7 @@ def recent_tags(topic: str, partition_count: int) -> Operation[Tags]:
                 naming = tuple((name, value) for name, value in record.headers if name == header_name(part))
                 tags[tag][data[:_START_BYTES]] = naming
 
-    yield from read_recent(topic, partition_count, visit)
+    yield from _read_some(topic, partition_count, visit)
     return dict(tags)
 
 
