@@ -116,11 +116,17 @@ class Verdict(NamedTuple):
     is_same: bool
     said: str
     """What the writing side has said, in warnings or an error."""
-    source_said: str
 
     def is_right(self, case: Case) -> bool:
-        # Raw bytes do not tell two versions of one subject apart, so only `consume` can warn of that.
-        return self.is_same or case.word in (self.said + (self.source_said if case.earlier_version else ""))
+        return self.is_same or case.word in self.said
+
+
+KNOWN_LIMITS = {(route, "versions") for route in ("raw", "raw-same", "raw-registry")}
+"""The routes and cases that change the meaning without a warning.
+
+The id stands for another version of the right subject, which decodes the bytes too. A restore into the source's own
+registry looks exactly the same, so a warning would be false there.
+"""
 
 
 def _registry(cluster: Cluster) -> Any:
@@ -234,59 +240,59 @@ class Judge:
             values.setdefault(key, []).append(_meaning(registry, message, "value", case.value))
         return values
 
-    def compare(self, name: str, cluster: Cluster, topic: str, said: str, source_said: str = "") -> Verdict:
+    def compare(self, name: str, cluster: Cluster, topic: str, said: str) -> Verdict:
         case = CASES[name]
         if case.age_ms:
             cluster.advance("10m")  # retention runs every five minutes
         expected, arrived = self._newest(self.source, name, case), self._newest(cluster, topic, case)
         assert len(expected) == _KEYS and "unreadable" not in str(expected), expected
         is_same = arrived in (expected, {key: values[-1:] for key, values in expected.items()})
-        return Verdict(is_same, said, source_said)
+        return Verdict(is_same, said)
 
     # -- ways out
 
-    def raw(self, name: str) -> tuple[str, str]:
+    def raw(self, name: str) -> str:
         done = klamm("consume", name, "--exit", "--json", "-b", self.source.bootstrap_servers)
-        return done.out, done.err
+        return done.out
 
-    def decoded(self, name: str) -> tuple[str, str]:
+    def decoded(self, name: str) -> str:
         options = "-b", self.source.bootstrap_servers, "-r", self.source.registry_url
         done = klamm("consume", name, "--exit", "--json", *options)
-        return done.out, done.err
+        return done.out
 
-    def decoded_without_fingerprints(self, name: str) -> tuple[str, str]:
+    def decoded_without_fingerprints(self, name: str) -> str:
         """Return the dump as earlier releases have written it."""
-        text, said = self.decoded(name)
+        text = self.decoded(name)
         rows = [json.loads(line) for line in text.splitlines()]
         kept = [{field: row[field] for field in row if "fingerprint" not in field} for row in rows]
-        return "".join(f"{json.dumps(row)}\n" for row in kept), said
+        return "".join(f"{json.dumps(row)}\n" for row in kept)
 
-    def exported(self, name: str) -> tuple[str, str]:
+    def exported(self, name: str) -> str:
         console = Console({"console": self.source.console_url})
-        return console.ask(f"/api/export?topic={name}&format=jsonl&start=oldest").body.decode(), ""
+        return console.ask(f"/api/export?topic={name}&format=jsonl&start=oldest").body.decode()
 
     # -- ways in
 
     def produce(self, name: str, way_out: str, options: str) -> Verdict:
-        text, source_said = getattr(self, way_out)(name)
+        text = getattr(self, way_out)(name)
         topic = self.new_target(self.target, name)
         if CASES[name].value is None:
             options = options.replace("--value-schema latest", "")
         words = options.replace("URL", self.target.registry_url).split()
         done = klamm("produce", topic, "--json", "-b", self.target.bootstrap_servers, *words, stdin=text)
-        return self.compare(name, self.target, topic, done.err, source_said)
+        return self.compare(name, self.target, topic, done.err)
 
     def seed(self, name: str, way_out: str) -> Verdict:
-        text, source_said = getattr(self, way_out)(name)
+        text = getattr(self, way_out)(name)
         (self.folder / "seed").write_text(text, encoding="utf-8")
         handler = logging.StreamHandler(log := StringIO())
         handler.setLevel(logging.WARNING)
         logging.getLogger("klamm").addHandler(handler)
         try:
             with Cluster(seed=self.folder / "seed", registry=True) as seeded:
-                return self.compare(name, seeded, name, log.getvalue(), source_said)
+                return self.compare(name, seeded, name, log.getvalue())
         except ClusterError as error:
-            return Verdict(False, str(error), source_said)
+            return Verdict(False, str(error))
         finally:
             logging.getLogger("klamm").removeHandler(handler)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from compat.features.commands.meaning_judge import CASES, ROUTES, Judge
+from compat.features.commands.meaning_judge import CASES, KNOWN_LIMITS, ROUTES, Judge
 from klamm.testing import Cluster
 from tests.sampling import each_value_once
 
@@ -33,7 +33,11 @@ def judge(tmp_path_factory):
 @pytest.mark.parametrize(("route", "case"), each_value_once(list(ROUTES), list(CASES)))
 def test_the_meaning_stays_or_klamm_warns(judge, route, case):
     verdict = ROUTES[route](judge, case)
-    assert verdict.is_right(CASES[case]), verdict
+    assert verdict.is_right(CASES[case]) == ((route, case) not in KNOWN_LIMITS), verdict
+
+
+def test_the_known_limit_does_not_count_as_warned(judge):
+    assert not ROUTES["raw"](judge, "versions").is_right(CASES["versions"])
 
 
 @pytest.mark.parametrize(("route", "case"), FIXED_FAULTS)
