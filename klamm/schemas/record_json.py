@@ -42,6 +42,8 @@ SCHEMA_TYPES: Final = {".avsc": "AVRO", ".proto": "PROTOBUF", ".json": "JSON"}
 """Schema types by file extension."""
 _OF_SCHEMAS: Final = ("key_schema", "value_schema", "key_fingerprint", "value_fingerprint", "error")
 _FIELDS: Final = ("topic", "partition", "offset", "timestamp", "key", "value", "headers")
+_KNOWN_FIELDS: Final = frozenset((*_FIELDS, *_OF_SCHEMAS))
+_SCHEMA_FIELDS: Final = {f"{part}_schema": part for part in PARTS}
 _BINARY_NUMBER_BYTES: Final = (2, 4, 8)
 _RECENT_SECONDS: Final = range(10**9, 4 * 10**9)
 """The years 2001 to 2096 in seconds. As milliseconds, they are five weeks of 1970, which a test hardly means."""
@@ -224,17 +226,17 @@ def from_object(row: Any) -> NewRecord:
 
     Keys and values that are objects, arrays or numbers are sent as JSON.
     """
-    if not isinstance(row, dict) or "value" not in row or row.keys() - {*_FIELDS, *_OF_SCHEMAS}:
+    if not isinstance(row, dict) or "value" not in row or not _KNOWN_FIELDS.issuperset(row):
         raise ValueError(f'expected an object with "value", and no other fields than {", ".join(_FIELDS)}')
-    for part in PARTS:
-        if row.get(f"{part}_schema") not in (None, "none"):
-            raise ValueError(f'"{part}_schema" needs --registry, or for Protobuf without a schema id --{part}-proto')
+    for field, part in _SCHEMA_FIELDS.items():
+        if row.get(field) not in (None, "none"):
+            raise ValueError(f'"{field}" needs --registry, or for Protobuf without a schema id --{part}-proto')
     headers = row.get("headers") or []
     if isinstance(headers, dict):
         headers = [{"name": name, "value": value} for name, value in headers.items()]
-    if not isinstance(headers, list) or not all(_is_header(header) for header in headers):
+    if not isinstance(headers, list) or not all(map(_is_header, headers)):
         raise ValueError('"headers" must be a list of objects with "name" and "value"')
-    pairs = tuple((header["name"].encode().decode(), as_bytes(header["value"])) for header in headers)
+    pairs = tuple([(header["name"].encode().decode(), as_bytes(header["value"])) for header in headers])
     partition, timestamp = _number(row, "partition", 0, 1 << 31), _timestamp(row)
     return NewRecord(partition, as_bytes(row.get("key")), as_bytes(row["value"]), pairs, timestamp)
 

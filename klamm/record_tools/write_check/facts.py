@@ -10,7 +10,7 @@ from klamm.client.key_placement import KEY_BYTES_MAX, KeyPlacement
 from klamm.client.partitioners import HASHES, JAVA
 from klamm.schemas.exported_records import source_digest
 from klamm.schemas.record_json import PARTS, apparent_schema_id
-from klamm.schemas.wire_prefix import naming_header, read_header
+from klamm.schemas.wire_prefix import ID_BYTES, naming_header, read_header
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -215,11 +215,7 @@ class InputFacts:
         """Add the schema ids in `parts` of records that may come from another registry. `rows` are their lines."""
         for part in parts:
             column = [each.key for each in records] if part == "key" else [each.value for each in records]
-            indexes_by_tag = defaultdict(list)
-            for index, data in enumerate(column):
-                headers = records[index].headers
-                if (headers or (data and not data[0])) and (tag := schema_tag(part, data, headers)):
-                    indexes_by_tag[tag].append(index)
+            indexes_by_tag = _group_by_tag(part, column, [each.headers for each in records])
             share = sum(map(len, indexes_by_tag.values())) / max(len(column) - column.count(None), 1)
             for tag, indexes in indexes_by_tag.items():
                 if tag not in self.schema_uses or self.schema_uses[tag].may_be_chance:
@@ -235,6 +231,20 @@ class InputFacts:
             is_wanted = count < (_CHANCE_USES_MAX if use.may_be_chance else _SCHEMA_USES_MAX)
         if is_wanted:
             self.schema_uses[tag] = use
+
+
+def _group_by_tag(part: str, column: Sequence[bytes | None], headers: Sequence[Headers]) -> dict[SchemaTag, list[int]]:
+    """Return the indexes of the keys or values that have each tag. Alike ones are parsed only once, for speed."""
+    alike = defaultdict(list)
+    for index, data in enumerate(column):
+        header = naming_header(part, headers[index]) if headers[index] else None
+        if data is not None and (header or (data and not data[0])):
+            alike[header or data[:ID_BYTES], bool(header), len(data) == _LONG_BYTES].append(index)
+    tagged: dict[SchemaTag, list[int]] = {}
+    for indexes in alike.values():
+        if tag := schema_tag(part, column[indexes[0]], headers[indexes[0]]):
+            tagged.setdefault(tag, []).extend(indexes)
+    return tagged
 
 
 def _first_use(
