@@ -179,7 +179,9 @@ def _from_fields(fields: dict[str, Any]) -> NewRecord | dict[str, Any]:
     """Validate a record's fields, and serialize them unless that needs a schema. Raises ValueError or TypeError."""
     line = from_python(fields)
     if all(line.get(f"{part}_schema") in (None, "none") for part in PARTS):
-        return from_object(line)
+        record = from_object(line)
+        # The write check needs the fingerprints, which a record cannot hold.
+        return line if "key_fingerprint" in line or "value_fingerprint" in line else record
     from klamm.schemas.record_values import choice_in
 
     for part in PARTS:
