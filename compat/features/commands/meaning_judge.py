@@ -121,12 +121,16 @@ class Verdict(NamedTuple):
         return self.is_same or case.word in self.said
 
 
-KNOWN_LIMITS = {(route, "versions") for route in ("raw", "raw-same", "raw-registry")}
-"""The routes and cases that change the meaning without a warning.
-
-The id stands for another version of the right subject, which decodes the bytes too. A restore into the source's own
-registry looks exactly the same, so a warning would be false there.
-"""
+KNOWN_LIMITS = {
+    # The id stands for another version of the right subject, which decodes the bytes too. A restore into the source's
+    # own registry looks exactly the same, so a warning would be false there.
+    ("raw", "versions"),
+    ("raw-same", "versions"),
+    ("raw-registry", "versions"),
+    # The registry has neither the id nor the subject, so the values look like longs. A consumer fails on them.
+    ("raw-seed", "eight-bytes"),
+}
+"""The routes and cases that change the meaning without a warning."""
 
 
 def _registry(cluster: Cluster) -> Any:

@@ -18,6 +18,7 @@ FIXED_FAULTS = [
     ("export", "versions"),
     ("export-latest", "protobuf"),
     ("raw-seed", "header"),
+    ("export-seed", "eight-bytes"),
     ("copy", "split-keys"),
     ("copy-timestamps", "old"),
     ("console-produce", "updates"),
