@@ -20,8 +20,8 @@ _TYPE_BY_PREFIX: Final = {"consumer": "consumer", "share": "share", "errors": "s
 UNUSED_TOPIC: Final = "klamm.validated-only"
 """The name in a request that only asks what a new topic would get. No topic is created with it."""
 DECODED_LINE_ADVICE: Final = (
-    "a seed in JSON Lines has no schemas: export the raw bytes with 'klamm consume --json --registry=', "
-    "or declare the schema and the records in a TOML seed"
+    "a seed in JSON Lines has no schemas: export the raw bytes with 'klamm consume --json --registry=' and "
+    "without a .proto file, or declare the schema and the records in a TOML seed"
 )
 
 

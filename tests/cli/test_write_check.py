@@ -339,3 +339,34 @@ def test_a_word_is_not_split_into_documents(cluster, text):
     done = klamm("produce", "plain", "--documents", stdin=f'1 2 {{}}{{}}"a"[3,4]\n{text}\n')
     assert done.status == 2 and "line 2: invalid JSON" in done.err
     assert [each.value for each in cluster.records("plain")] == [b"1", b"2", b"{}", b"{}", b'"a"', b"3", b"4"]
+
+
+def test_a_topic_that_only_has_the_sources_name_is_not_the_source(cluster):
+    cluster.produce("plain", "tea")
+    own = klamm("consume", "plain", "-e", "--json").out
+    other = json.loads(own) | {"timestamp": ago(1)}
+    assert warnings_of("produce plain --json", json.dumps(other)) == ""
+    assert "twice" in warnings_of("produce plain --json", own)
+
+
+def test_the_registry_of_another_cluster_gets_a_warning_if_the_target_has_its_own(cluster):
+    with Cluster(registry=True, seed=SEED) as source, Cluster() as without:
+        command = f"produce typed -r {source.registry_url}"
+        assert "another cluster's registry" in warnings_of(command, '"tea"')
+        assert warnings_of(f"{command} -b {without.bootstrap_servers}", '"tea"') == ""
+    assert warnings_of(f"produce typed -r {cluster.registry_url.replace('127.0.0.1', 'localhost')}", '"tea"') == ""
+
+
+def test_plain_lines_say_what_they_lose(cluster):
+    records = [{"topic": "old", "partition": 0, "offset": 0, "timestamp": 1, "value": "x"}]
+    assert "array of records" in warnings_of("produce plain", json.dumps(records))
+    assert warnings_of("consume plain -e -K :") == ""
+    cluster.produce("plain", None, key="a")
+    assert "offset 1 is a tombstone" in warnings_of("consume plain -e -K :")
+
+
+@pytest.mark.parametrize("options", ["", "--json"])
+def test_consume_says_once_that_the_registry_lacks_an_id(cluster, options):
+    cluster.produce("plain", values=[(20_000_000 * 99).to_bytes(8), id_prefix(777) + b"data", id_prefix(777) + b"more"])
+    (warning,) = warnings_of(f"consume plain -e -r auto {options}").splitlines()
+    assert "offset 1" in warning and "schema id 777" in warning

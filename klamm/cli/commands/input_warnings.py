@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.advisory_client import AdvisoryClient
 from klamm.cli.commands.json_documents import is_unfinished
-from klamm.cli.commands.registry_hints import brokers_registry, hint_for_produce
+from klamm.cli.commands.registry_hints import brokers_registry, hint_for_other_registry, hint_for_produce
 from klamm.cli.connecting import report
 from klamm.client.blocking import Client
 from klamm.record_tools.write_check.check import TargetRegistry, WriteCheck
-from klamm.record_tools.write_check.facts import WritePlan
+from klamm.record_tools.write_check.facts import WritePlan, schema_tag
 from klamm.record_tools.write_check.verdicts import Doubt
 from klamm.schemas.exact_json import is_json
 from klamm.schemas.exported_records import CSV_HEADER, KCAT_START
@@ -59,6 +59,7 @@ class InputWarnings:
         self._line_count = 0
         self._first_lines: list[bytes] = []
         self._checks_schema = True
+        self._unchecked_registry = None if schemas is None else schemas.registry
         self._parts_with_own_ids = [part for part in PARTS if not _is_replaced(args, part)]
         if schemas is not None:
             self.check.records.default_messages = schemas.default_messages
@@ -87,6 +88,10 @@ class InputWarnings:
             self._check_schema()
         if any(is_dumped):
             self._check_dump(list(compress(records, is_dumped)), list(compress(rows, is_dumped)))
+        if self._unchecked_registry is not None and any(map(_has_schema_id, records)):
+            if hint := hint_for_other_registry(self._client, self._unchecked_registry):
+                report(hint)
+            self._unchecked_registry = None
         self._line_count += len(records)
         for warning in self._client.run(self.check.before_writing(records, time.time_ns() // 1_000_000)):
             report(warning)
@@ -107,6 +112,8 @@ class InputWarnings:
     def _check_format(self, line: bytes) -> None:
         if _JSON_RECORD.match(line) or KCAT_START.match(line):
             report("each line is sent as a value, although the first looks like a whole record: for those, pass --json")
+        elif line.startswith(b"[") and _JSON_RECORD.match(line, 1):
+            report("the first line is sent as one value, although it is an array of records: pass --json --documents")
         elif line.startswith(CSV_HEADER.encode()):
             report(
                 "each line of this CSV export is sent as a value: for the records, export JSON Lines and pass --json"
@@ -121,6 +128,10 @@ class InputWarnings:
         if self._schemas is not None and self._schemas.registry is not None:
             return TargetRegistry(self._schemas.registry.schemas)
         return brokers_registry(self._client, self._args)
+
+
+def _has_schema_id(record: NewRecord) -> bool:
+    return bool(schema_tag("value", record.value, record.headers) or schema_tag("key", record.key, record.headers))
 
 
 def _is_replaced(args: argparse.Namespace, part: str) -> bool:

@@ -25,6 +25,7 @@ from klamm.schemas.record_json import PARTS, apparent_schema_id
 from klamm.schemas.wire_prefix import header_name, naming_header
 
 if TYPE_CHECKING:
+    from klamm.cli.commands.registry_client import RegistryClient
     from klamm.http.message import Request, Response
 
 _TIMEOUT_S: Final = 0.5
@@ -64,6 +65,20 @@ def hint_for_consume(client: Client, args: argparse.Namespace, consumed: Consume
     if getattr(args, "json", False):
         purpose += ", and to keep their schemas in a cluster with another registry"
     return f"{evidence}: {purpose}, {_advice(registry)}"
+
+
+def hint_for_other_registry(client: Client, named: RegistryClient) -> str:
+    """Warn if the cluster runs its own registry, and the named one is another cluster's. Otherwise return ""."""
+    with suppress(*_FAILURES, LookupError, TypeError), client.for_lookups(_TIMEOUT_S, retry_s=0) as own:
+        registry = find_registry(own)
+        if registry is None or registry.url in ("", named.address):
+            return ""
+        if named.ask("/v1/metadata/id")["scope"]["clusters"]["kafka-cluster"] != registry.cluster_id:
+            return (
+                f"the schema ids come from {named.address}, which is another cluster's registry. A consumer that asks "
+                f"this cluster's own at {registry.url} gets other schemas for them: pass that one as --registry"
+            )
+    return ""
 
 
 def brokers_registry(client: Client, args: argparse.Namespace) -> TargetRegistry:

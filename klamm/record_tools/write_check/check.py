@@ -12,7 +12,7 @@ from klamm.client.permissions import MAY_DESCRIBE_CONFIGS, MAY_READ, with_permis
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.record_tools.write_check import target_queries
 from klamm.record_tools.write_check.facts import InputFacts, SchemaTag, TargetFacts, TopicSettings, WritePlan
-from klamm.record_tools.write_check.verdicts import Doubt, judge
+from klamm.record_tools.write_check.verdicts import Doubt, judge, partition_with_own_offset
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -85,8 +85,13 @@ class WriteCheck:
             target.settings = TopicSettings()
             if is_permitted:
                 target.settings = yield from self._ask(target_queries.topic_settings(topic), target.settings)
-        if records.own_offsets and target.end_offsets is None:
+        if records.own_records and target.end_offsets is None:
             target.end_offsets = yield from self._ask(target_queries.end_offsets(topic, count), {})
+        if target.is_other_topic is None and (index := partition_with_own_offset(records, target)) is not None:
+            target.is_other_topic = False
+            if (yield from self._has_readable_records()):
+                lookup = target_queries.has_other_record(topic, index, records.own_records[index])
+                target.is_other_topic = yield from self._ask(lookup, False)
         if (records.hashed_keys or records.kept_keys.key_count) and target.placement is None:
             target.placement = KeyPlacement(topic, count)
             if (yield from self._has_readable_records()):

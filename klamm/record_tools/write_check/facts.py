@@ -60,6 +60,11 @@ class Origin(NamedTuple):
     offset: int
 
 
+class OwnRecord(NamedTuple):
+    offset: int
+    timestamp_ms: int | None
+
+
 class Reversal(NamedTuple):
     origin: Origin
     previous_offset: int
@@ -127,8 +132,8 @@ class InputFacts:
         self.has_new_partitions = False
         self.reversal: Reversal | None = None
         self.split_key: SplitKey | None = None
-        self.own_offsets: dict[int, int] = {}
-        """The first offset of each partition, among the records that come from a topic with the target's name."""
+        self.own_records: dict[int, OwnRecord] = {}
+        """The first record of each partition, among those that come from a topic with the target's name."""
         self.schema_uses: dict[SchemaTag, SchemaUse] = {}
         self.default_messages: dict[str, str] = {}
         """For "key" and "value", the Protobuf message that is written only because it is its file's first."""
@@ -194,7 +199,7 @@ class InputFacts:
         for (topic, partition), indexes in indexes_by_source.items():
             offsets = [rows[index]["offset"] for index in indexes]
             if topic == self._plan.topic:
-                self.own_offsets.setdefault(partition or 0, offsets[0])
+                self.own_records.setdefault(partition or 0, OwnRecord(offsets[0], records[indexes[0]].timestamp_ms))
             if partition is not None:
                 self.add_source_keys(topic, partition, [records[index].key for index in indexes])
                 if {records[index].partition for index in indexes} - {partition, None}:  # as with `produce -p`
@@ -295,6 +300,8 @@ class TargetFacts:
     def __init__(self) -> None:
         self.settings: TopicSettings | None = None
         self.end_offsets: Mapping[int, int] | None = None
+        self.is_other_topic: bool | None = None
+        """Whether the target has another record at an offset that the input comes from."""
         self.placement: KeyPlacement | None = None
         self.recent_tags: Mapping[SchemaTag, Mapping[bytes, Headers]] | None = None
         """The tags of the last records. Each has the distinct beginnings of its keys or values, with their headers."""

@@ -11,8 +11,9 @@ from urllib.parse import quote
 from klamm.client.configs import TOPIC, describe_configs
 from klamm.client.key_placement import KeyPlacement, ReadLimit, read_recent
 from klamm.client.offsets import LATEST, list_offsets
+from klamm.client.reading import Reader
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.record_tools.write_check.facts import Registered, SchemaTag, SchemaUse, TopicSettings, schema_tag
+from klamm.record_tools.write_check.facts import OwnRecord, Registered, SchemaTag, SchemaUse, TopicSettings, schema_tag
 from klamm.schemas.wire_prefix import header_name
 
 if TYPE_CHECKING:
@@ -47,6 +48,14 @@ def topic_settings(topic: str) -> Operation[TopicSettings]:
 def end_offsets(topic: str, partition_count: int) -> Operation[dict[int, int]]:
     ends = yield from list_offsets([(topic, index) for index in range(partition_count)], LATEST, is_partial=True)
     return {index: end.offset for (_, index), end in ends.items()}
+
+
+def has_other_record(topic: str, index: int, own: OwnRecord) -> Operation[bool]:
+    """Return whether the record at an offset has another timestamp. One that has been deleted tells nothing."""
+    if own.timestamp_ms is None:
+        return False
+    reader = Reader({(topic, index): own.offset}, {(topic, index): own.offset + 1}, reset=None)
+    return any(each.record.timestamp != own.timestamp_ms for each in (yield from reader.read(wait_ms=100)))
 
 
 def _read_some(topic: str, partition_count: int, visit: Callable[[Consumed], object]) -> Operation[None]:

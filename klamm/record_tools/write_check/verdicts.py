@@ -231,10 +231,15 @@ def _judge_order(plan: WritePlan, records: InputFacts, target: TargetFacts) -> I
         )
         yield Finding(Doubt.MERGED_PARTITIONS, text)
     # The topic's name alone does not tell: a restore in another cluster keeps it too.
-    ends = target.end_offsets or {}
-    if any(offset < ends.get(index, 0) for index, offset in records.own_offsets.items()):
+    if partition_with_own_offset(records, target) is not None and not target.is_other_topic:
         text = (
             f"the input comes from {plan.topic}, and the target already has its offsets, "
             "so it may get these records twice, and a deleted key may come back"
         )
         yield Finding(Doubt.OWN_RECORDS, text)
+
+
+def partition_with_own_offset(records: InputFacts, target: TargetFacts) -> int | None:
+    """Return a partition of the target that has already reached an offset which the input comes from."""
+    ends = target.end_offsets or {}
+    return next((index for index, own in records.own_records.items() if own.offset < ends.get(index, 0)), None)
