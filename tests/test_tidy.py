@@ -64,7 +64,10 @@ SYSTEM_ALLOWED = ("system/", "cli/record_streams.py")
 OWN_WORK = re.compile(
     r"\bthreading\.Thread\(|\bto_thread\(|\brun_in_executor\(|Executor\(|\b(?:Steps|ThreadIo|LanesIo)\("
 )
-OWN_WORK_ALLOWED = ("runtime/", "cli/", "explore/", "testing/", "testcontainers/", "launch/", "engine/", "system/")
+OWN_WORK_ALLOWED = (
+    *("runtime/", "cli/", "explore/", "testing/", "testcontainers/", "launch/", "engine/", "system/"),
+    "client/bootstrap.py",  # part of the blocking driver, which has no Runtime
+)
 # A task that nobody awaits can die unseen, unless it is started with `klamm.runtime.tasks.spawn`.
 BARE_TASKS = re.compile(r"\b(?:ensure_future|create_task)\(")
 BARE_TASKS_ALLOWED = (
