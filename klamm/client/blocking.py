@@ -7,8 +7,8 @@ command every few seconds.
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, TypeVar
 
 from klamm.client.operation import (
@@ -41,6 +41,7 @@ from klamm.system.addresses import address_text
 if TYPE_CHECKING:
     import ssl
 
+    from klamm.client.bootstrap import Outcome
     from klamm.client.sasl_login import Login
     from klamm.kproto.schema import Message
 
@@ -48,8 +49,6 @@ R = TypeVar("R")
 
 _TIMEOUT_MIN_S: Final = 0.1
 """The minimum socket timeout. A socket with a timeout of 0 would not wait at all."""
-_PATIENCE_S: Final = 2.0
-"""How long a bootstrap server may take to respond before the next one is tried. A frozen broker still accepts TCP."""
 _LOOKUP_AGE_S: Final = 5.0
 """How long partition leaders are cached. After that, a new lookup discovers added partitions."""
 _FIND_ONE_KEY: Final = 3
@@ -349,7 +348,7 @@ class Client:
             return self._any_connection()
         address = self._brokers[destination]
         try:
-            return address, self._connect(address, self._timeout_s)
+            return address, self._connect(address)
         except (OSError, ProtocolError, KafkaError) as error:
             what = f"broker {destination} cannot be reached at {address}"
             raise self._connection_failed(errors.BROKER_NOT_AVAILABLE, what, error) from None
@@ -357,24 +356,24 @@ class Client:
     def _any_connection(self) -> tuple[str, WireClient]:
         """Return a connection to the last used broker.
 
-        If that fails, connect to the first other broker that responds. One that is slow to respond gets the whole
-        timeout only after the others have failed.
+        If that fails, connect to the first other broker that responds.
         """
+        if (connection := self._live_connection(self.server)) is not None:
+            return self.server, connection
+        addresses = list(dict.fromkeys(filter(None, [self.server, *self._servers, *self._brokers.values()])))
         failures: dict[str, Exception] = {}
-        waiting = list(dict.fromkeys(filter(None, [self.server, *self._servers, *self._brokers.values()])))
-        while waiting:
-            address = waiting.pop(0)
-            is_hurried = bool(waiting) and address not in failures
-            patience_s = min(_PATIENCE_S, self._timeout_s / 4) if is_hurried else self._timeout_s
-            try:
-                connection = self._connect(address, patience_s)
-            except (OSError, ProtocolError, KafkaError) as error:
-                failures[address] = error
-                if is_hurried and isinstance(error, TimeoutError):
-                    waiting.append(address)
-            else:
-                self.server = address
-                return address, connection
+        with closing(self._open_each(addresses)) as outcomes:
+            for address, outcome in outcomes:
+                try:
+                    if isinstance(outcome, Exception):
+                        raise outcome
+                    connection = self._adopt(address, outcome)
+                except (OSError, ProtocolError, KafkaError) as error:
+                    failures[address] = error
+                else:
+                    self.server = address
+                    return address, connection
+        failures = {address: failures[address] for address in addresses}
         is_final = all(isinstance(error, socket.gaierror) for error in failures.values())
         reasons = [
             f"{name}: {'not a Kafka broker: ' if isinstance(error, ProtocolError) else ''}{failure_text(error)}"
@@ -382,16 +381,42 @@ class Client:
         ]
         raise (Refused if any(map(_is_refusal, failures.values())) else Unreachable)("; ".join(reasons), is_final)
 
-    def _connect(self, address: str, patience_s: float) -> WireClient:
-        """Return a connection. A new one fails unless the broker's first response arrives within `patience_s`."""
-        if address in self._connections:
-            if not self._connections[address].is_closed_by_peer():  # closed after a restart or an idle timeout
-                return self._connections[address]
-            self._connections.pop(address).close()
-        connection = WireClient(address, patience_s, self._client_id, self._tls)
+    def _open_each(self, addresses: Sequence[str]) -> Generator[Outcome, None, None]:
+        if len(addresses) > 1:
+            from klamm.client.bootstrap import connect_to_each  # imports `threading`, which one server does not need
+
+            yield from connect_to_each(addresses, self._open, self._timeout_s, self._clock.monotonic)
+            return
+        for address in addresses:
+            try:
+                yield address, self._open(address)
+            except (OSError, ProtocolError, KafkaError) as error:
+                yield address, error
+
+    def _connect(self, address: str) -> WireClient:
+        return self._live_connection(address) or self._adopt(address, self._open(address))
+
+    def _live_connection(self, address: str) -> WireClient | None:
+        if address in self._connections and self._connections[address].is_closed_by_peer():
+            self._connections.pop(address).close()  # after a restart or an idle timeout
+        return self._connections.get(address)
+
+    def _open(self, address: str) -> WireClient:
+        """Open a connection, and wait for the broker's first response. This can run on another thread."""
+        connection = WireClient(address, self._timeout_s, self._client_id, self._tls)
         try:
             connection.versions()
-            connection.set_timeout(self._timeout_s)
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+    def _adopt(self, address: str, connection: WireClient) -> WireClient:
+        """Log in on a new connection and keep it, unless there is one to that address already."""
+        if (existing := self._live_connection(address)) is not None:
+            connection.close()
+            return existing
+        try:
             if self._login is not None:
                 connection.authenticate(self._login)
         except BaseException:

@@ -61,9 +61,6 @@ class WireClient:
     def close(self) -> None:
         self._socket.close()
 
-    def set_timeout(self, timeout_s: float) -> None:
-        self._socket.settimeout(timeout_s)
-
     def send(self, request: Message, version: int) -> int:
         """Send a request. Returns its correlation id."""
         self._correlation_id += 1
