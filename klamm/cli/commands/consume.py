@@ -147,7 +147,6 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
         indexes=args.partition,
         is_committed=is_committed,
         has_end=args.exit,
-        on_warning=report,
         wall_time_ms=now_ms(),
     )
     source = open_schemas(args)
