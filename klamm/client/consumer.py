@@ -6,7 +6,7 @@ It can share a group with any consumer that supports the range assignor, as all 
 from __future__ import annotations
 
 import struct
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 from klamm.client.completeness import partition_names
@@ -51,8 +51,8 @@ class Consumer:
     - `indexes` selects the partitions to read. It cannot be combined with a group.
     - If `has_end` is set, reading stops at the end offsets that the partitions had when they were assigned.
     - Without `commits`, the consumer joins its group but leaves the group's offsets as they are.
-    - `on_warning` is called if `start` is ignored or looks like a mistake, if an open transaction hides records, if a
-      position is reset because it is outside the log, or if a commit is refused.
+    - With `warns_of_positions`, it warns if `start` is ignored or looks like a mistake, and if a position is reset
+      because it is outside the log. It always warns of records that it cannot read, and of a refused commit.
     - `wall_time_ms` is the current time. It is needed only to warn of a `start` in the future.
     """
 
@@ -66,7 +66,7 @@ class Consumer:
         is_committed: bool = False,
         has_end: bool = False,
         commits: bool = True,
-        on_warning: Callable[[str], object] = lambda text: None,
+        warns_of_positions: bool = True,
         wall_time_ms: int | None = None,
     ) -> None:
         self._topics, self._start, self._group_id, self._indexes = sorted(set(topics)), start, group_id, indexes
@@ -81,7 +81,7 @@ class Consumer:
         self._member_id, self._generation = "", -1
         self._heartbeat_ms = 0.0
         self._idle = Backoff()
-        self._on_warning, self._wall_time_ms = on_warning, wall_time_ms
+        self._warns_of_positions, self._wall_time_ms = warns_of_positions, wall_time_ms
 
     @property
     def is_done(self) -> bool:
@@ -139,8 +139,9 @@ class Consumer:
             known = {partition: row.offset for partition, row in committed.items()}
         # A partition that was added while consuming has only new records, so read it from the beginning.
         unknown = [partition for partition in partitions if partition not in known]
-        if not previous and len(unknown) < len(partitions) and self._start.kind not in ("earliest", "latest"):
-            self._on_warning(f"the position is ignored where group {self._group_id} has committed offsets")
+        ignores_start = not previous and len(unknown) < len(partitions)
+        if ignores_start and self._warns_of_positions and self._start.kind not in ("earliest", "latest"):
+            yield Incomplete(f"the position is ignored where group {self._group_id} has committed offsets")
         added = {partition: Position("earliest") for partition in unknown if previous and partition not in previous}
         offsets = known | (yield from find_positions(added))
         offsets |= yield from self._find_start([partition for partition in unknown if partition not in added])
@@ -155,14 +156,15 @@ class Consumer:
             ends,
             is_committed=self._is_committed,
             reset=reset,
-            on_warning=self._on_warning,
+            warns_of_resets=self._warns_of_positions,
             step=BULK_STEP,
         )
 
     def _find_start(self, partitions: list[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
         located = yield from locate(partitions, self._start, self._wall_time_ms, is_committed=self._is_committed)
-        for warning in located.warnings:
-            self._on_warning(warning)
+        if self._warns_of_positions:
+            for warning in located.warnings:
+                yield Incomplete(warning)
         return located.offsets
 
     def _find_ends(self, partitions: list[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
@@ -170,7 +172,7 @@ class Consumer:
             return (yield from find_positions(dict.fromkeys(partitions, Position("latest"))))
         ends, warning = yield from find_stable_ends(partitions)
         if warning:
-            self._on_warning(warning)
+            yield Incomplete(warning)
         return ends
 
     # -- the group
@@ -193,7 +195,7 @@ class Consumer:
             yield from commit_offsets(self._group_id, self._processed, self._member_id, self._generation)
         except KafkaError as error:
             if error.code in _REJOIN and self._processed != self._committed:
-                self._on_warning(f"group {self._group_id} has refused a commit, so it will get records again ({error})")
+                yield Incomplete(f"group {self._group_id} has refused a commit, so it will get records again ({error})")
             raise
         self._committed = dict(self._processed)
 

@@ -114,7 +114,7 @@ def unobserved(operation: Operation[R]) -> Operation[R]:
 
 
 class Incomplete(NamedTuple):
-    """Tells the driver what the operation's result leaves out, so that it can warn the user. See `completeness.py`."""
+    """Asks the driver to warn the user, usually of what the operation's result leaves out. See `completeness.py`."""
 
     warning: str
 

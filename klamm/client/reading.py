@@ -6,13 +6,13 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
 from klamm.client.completeness import warn_of_unread
 from klamm.client.offsets import EARLIEST, list_offsets
-from klamm.client.operation import Backoff, FindLeaders, Offload, Operation
+from klamm.client.operation import Backoff, FindLeaders, Incomplete, Offload, Operation
 from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, LeaderRequest, is_retried, send_once, send_to_leaders
 from klamm.kproto import errors, records
 from klamm.kproto.batch_header import LOG_APPEND_TIME
@@ -241,7 +241,7 @@ class Reader:
     - `positions` is updated to the offset after the last record that `read` has returned.
     - With `is_committed`, the reader skips aborted records and waits for open transactions.
     - `reset` (EARLIEST or LATEST) applies when a position is out of range. With None, that is an error.
-    - `on_warning` is called after such a reset.
+    - With `warns_of_resets`, such a reset yields `Incomplete`.
     - `step` limits how much one `read` returns.
     """
 
@@ -252,11 +252,11 @@ class Reader:
         *,
         is_committed: bool = False,
         reset: int | None = EARLIEST,
-        on_warning: Callable[[str], object] = lambda text: None,
+        warns_of_resets: bool = False,
         step: StepSize = SHORT_STEP,
     ) -> None:
         self._step = step
-        self._on_warning = on_warning
+        self._warns_of_resets = warns_of_resets
         self.positions = dict(positions)
         self._ends = ends
         self._is_committed, self._reset = is_committed, reset
@@ -410,7 +410,8 @@ class Reader:
         if outside and self._reset is not None:
             for partition, reset in (yield from list_offsets(outside, self._reset)).items():
                 (name, index), missing = partition, self.positions[partition]
-                self._on_warning(f"{name}-{index} has no offset {missing}, so reading goes on at {reset.offset}")
+                if self._warns_of_resets:
+                    yield Incomplete(f"{name}-{index} has no offset {missing}, so reading goes on at {reset.offset}")
                 self.positions[partition] = 0
                 self._advance(partition, reset.offset)
         if not self._failures:

@@ -61,7 +61,7 @@ def respond(steps: Scope, call: RestCall) -> Work[Response]:
         ends, hidden = yield from call.cluster.run(find_stable_ends(partitions))
         if hidden:
             warnings.append(hidden)
-    reader = Reader(positions, ends, is_committed=True, on_warning=call.warn)
+    reader = Reader(positions, ends, is_committed=True, warns_of_resets=True)
 
     def begin(body: StreamedBody) -> None:
         steps.begin(_stream(call, query, reader, body))
@@ -71,7 +71,7 @@ def respond(steps: Scope, call: RestCall) -> Work[Response]:
 
 
 def _stream(call: RestCall, query: ReadQuery, reader: Reader, body: StreamedBody) -> Work[None]:
-    cluster = call.cluster.with_own_connections() if query.follows else call.cluster
+    cluster = (call.cluster.with_own_connections() if query.follows else call.cluster).warning_to(call.warn)
     clock, left = cluster.broker.clock, query.limit
     deadline_ms = clock.monotonic_ms() + (inf if query.timeout_ms is None else query.timeout_ms)
     body.error_text = lambda reason: f"{write_exact({'error': reason})}\n"

@@ -56,16 +56,12 @@ def _group(call: RestCall) -> Work[Group]:
 
 def _lags(call: RestCall, group: Group) -> Work[list[Lag]]:
     """Return the lag of each partition that has a committed offset and a known end offset."""
-    lags = []
-    for row in (yield from call.cluster.run(group_lag(group))):
-        if row.committed is None:
-            continue
-        topic, index = row.partition
-        if row.end is None:
-            call.warn(f"the lag leaves out partition {topic}-{index}, whose end offset is unknown")
-        else:
-            lags.append(Lag(topic, index, row.committed.offset, row.end, row.member))
-    return lags
+    rows = yield from call.cluster.warning_to(call.warn).run(group_lag(group))
+    return [
+        Lag(row.topic, row.partition_index, row.committed.offset, row.end, row.member)
+        for row in rows
+        if row.committed is not None and row.end is not None
+    ]
 
 
 def groups(call: RestCall) -> Work[Json]:

@@ -126,7 +126,7 @@ def test_what_a_stopped_broker_hides_is_named(caplog):
         group = done.out.split()[4]
         cluster_id = json.loads(rest(cluster, "/v3/clusters"))["data"][0]["cluster_id"]
         rest(cluster, f"/v3/clusters/{cluster_id}/consumer-groups/{group}/lag-summary")
-        assert "the lag leaves out partition t-" in caplog.text
+        assert "the log offsets in t-" in caplog.text
 
 
 def test_a_declaration_that_replaces_the_seeds_gets_a_warning(caplog):

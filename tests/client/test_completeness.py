@@ -1,12 +1,15 @@
 """What the client does about rows with errors, brokers that do not respond, and partitions that it cannot read."""
 
 import socket
+import threading
 import time
+from contextlib import ExitStack
+from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
 
-from klamm.client import groups, users
+from klamm.client import bootstrap, groups, users
 from klamm.client.blocking import Client, Unreachable
 from klamm.client.consumer import Consumer
 from klamm.client.offsets import LATEST, Position, list_offsets
@@ -35,37 +38,59 @@ def client(cluster, warnings):
         yield connected
 
 
-def timeouts_of_connections(servers, slow_port, needed_s):
-    """Connect while one port needs `needed_s` to respond. Returns the client's server, and each attempt's timeout."""
-    timeouts_s, versions = [], WireClient.versions
-
-    def slow_versions(connection):
-        if connection._socket.getpeername()[1] == slow_port:
-            timeouts_s.append(connection._socket.gettimeout())
-            if timeouts_s[-1] < needed_s:
-                raise TimeoutError
-        return versions(connection)
-
-    with patch.object(WireClient, "versions", slow_versions), Client(servers, time, timeout_s=30) as client:
-        assert client._connections[client.server]._socket.gettimeout() == 30
-        return client.server, timeouts_s
+@pytest.fixture
+def frozen_servers():
+    with ExitStack() as stack:
+        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(3)]
+        yield [f"127.0.0.1:{listener.getsockname()[1]}" for listener in listeners]
 
 
-def test_a_frozen_bootstrap_server_costs_a_fraction_of_the_timeout(cluster):
-    with socket.create_server(("127.0.0.1", 0)) as frozen:
-        port = frozen.getsockname()[1]
-        servers = [f"127.0.0.1:{port}", cluster.bootstrap_servers]
-        assert timeouts_of_connections(servers, port, needed_s=1000) == (cluster.bootstrap_servers, [2])
+def test_a_frozen_bootstrap_server_is_passed_over(cluster, frozen_servers):
+    with (
+        patch.object(bootstrap, "_HEAD_START_S", 0.001),
+        Client([*frozen_servers, cluster.bootstrap_servers], time, timeout_s=1000) as client,
+    ):
+        assert client.server == cluster.bootstrap_servers
 
 
-def test_a_slow_bootstrap_server_gets_the_whole_timeout_if_no_other_responds(cluster):
-    with socket.socket() as refusing:
-        refusing.bind(("127.0.0.1", 0))
-        servers = [cluster.bootstrap_servers, f"127.0.0.1:{refusing.getsockname()[1]}"]
-        port = int(cluster.bootstrap_servers.rpartition(":")[2])
-        assert timeouts_of_connections(servers, port, needed_s=20) == (cluster.bootstrap_servers, [2, 30])
-        with pytest.raises(Unreachable, match="no response in time"):
-            timeouts_of_connections(servers, port, needed_s=1000)
+def test_a_slow_bootstrap_server_keeps_its_first_connection(cluster, frozen_servers):
+    """The server responds only after the client has turned to the last one."""
+    tried, has_tried_all, connect = [], threading.Event(), WireClient.__init__
+    servers = [cluster.bootstrap_servers, *frozen_servers]
+
+    def connect_slowly(connection, address, *arguments):
+        tried.append(address)
+        if len(tried) == len(servers):
+            has_tried_all.set()
+        assert has_tried_all.wait(30)
+        connect(connection, address, *arguments)
+
+    with (
+        patch.object(bootstrap, "_HEAD_START_S", 0.001),
+        patch.object(WireClient, "__init__", connect_slowly),
+        Client(servers, time) as client,
+    ):
+        assert (client.server, sorted(tried)) == (cluster.bootstrap_servers, sorted(servers))
+
+
+def test_all_bootstrap_servers_share_one_timeout(frozen_servers):
+    waits_s = []
+
+    def wait_in_vain(attempts, timeout_s):
+        waits_s.append(timeout_s)
+
+    clock = SimpleNamespace(monotonic=lambda: sum(waits_s))
+    with patch.object(bootstrap._Attempts, "next_outcome", wait_in_vain), pytest.raises(Unreachable) as raised:
+        Client(frozen_servers, clock, timeout_s=30)
+    assert [wait_s for wait_s in waits_s if wait_s] == [2, 2, 26]
+    assert str(raised.value) == "; ".join(f"{server}: no response in time" for server in frozen_servers)
+
+
+def test_a_consumer_warns_through_its_driver(client, warnings):
+    client.run(Consumer(["orders"], Position("offset", 99), warns_of_positions=False).poll(0, 0))
+    assert warnings == []
+    client.run(Consumer(["orders"], Position("offset", 99)).poll(0, 0))
+    assert warnings == ["offset 99 is after the end of every partition, so the end is used"]
 
 
 @pytest.mark.parametrize("is_observed", [True, False])

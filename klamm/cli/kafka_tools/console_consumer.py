@@ -130,6 +130,7 @@ def _consumer(client: Client, args: argparse.Namespace) -> Consumer:
         indexes=indexes,
         is_committed=is_committed,
         commits=settings.get("enable.auto.commit", "true").lower() != "false",
+        warns_of_positions=False,  # Kafka's tool applies auto.offset.reset silently
     )
 
 
