@@ -1,4 +1,4 @@
-"""Names in error messages and in the report: lists of partitions, and the name that a user may have meant.
+"""Finds the name that a user may have meant, for error messages and the report.
 
 How alike two names must be depends on what a wrong guess costs. Once a call or test has failed, `similar_name` is
 enough for a suggestion. A warning in a test that passes needs `misspelling_of`, and also data under the other name.
@@ -13,8 +13,6 @@ from difflib import get_close_matches
 from fnmatch import fnmatchcase
 from operator import ne
 from typing import Final
-
-from klamm.client.completeness import partition_names as partition_names
 
 _SIMILARITY: Final = 0.8
 _DEAD_LETTERS: Final = "dlq"

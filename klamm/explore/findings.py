@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
-from klamm.control.names import partition_names
+from klamm.client.completeness import partition_names
 from klamm.explore.advice import Advice, advice_for
 from klamm.explore.evidence import Investigation
 from klamm.explore.output_facts import lacks_only_intermediate_values, shortage

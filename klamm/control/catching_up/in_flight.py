@@ -9,10 +9,10 @@ from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.client import offsets, transactions
+from klamm.client.completeness import partition_names
 from klamm.client.operation import FindLeaders
 from klamm.control.catching_up.stalled_followers import stalled_followers, stalled_partitions
 from klamm.control.errors import NotYet
-from klamm.control.names import partition_names
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from klamm.client import topics
+from klamm.client.completeness import partition_names
 from klamm.client.routing import NoSuchPartition
 from klamm.control.errors import NotYet
-from klamm.control.names import partition_names
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping

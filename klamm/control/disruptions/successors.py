@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from klamm.client.completeness import partition_names
 from klamm.control.catching_up.isr import describe_behind, list_partitions
 from klamm.control.catching_up.stalled_followers import placements_of
 from klamm.control.errors import NotYet
-from klamm.control.names import partition_names
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable

@@ -15,7 +15,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 from klamm.client import groups
-from klamm.control.names import are_siblings, partition_names, similar_name
+from klamm.client.completeness import partition_names
+from klamm.control.names import are_siblings, similar_name
 from klamm.control.reporting.missed_records import deleted_by_retention, skipped_by_share_groups
 from klamm.control.reporting.missing_steps import MissingSteps, no_client
 from klamm.control.reporting.stuck_clients import stuck_clients

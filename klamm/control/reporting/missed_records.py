@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from klamm.control.names import partition_names
+from klamm.client.completeness import partition_names
 from klamm.observations.own_writes import StampedRecord
 
 if TYPE_CHECKING:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
+from klamm.client.completeness import partition_names
 from klamm.client.offsets import LATEST, list_offsets
 from klamm.client.operation import Operation
 from klamm.client.reading import SHORT_STEP, Reader, StepSize
-from klamm.control.names import partition_names
 from klamm.control.node_context import NodeContext
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work

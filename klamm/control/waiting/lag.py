@@ -12,11 +12,11 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from klamm.client import offsets
+from klamm.client.completeness import partition_names
 from klamm.client.groups import Committed
 from klamm.client.operation import Operation
 from klamm.client.reading import Reader, fetch_marked, open_batch
 from klamm.client.transactions import list_ongoing
-from klamm.control.names import partition_names
 from klamm.control.waiting.counting import count_records
 from klamm.kproto import records
 from klamm.kproto.request import TopicPartition

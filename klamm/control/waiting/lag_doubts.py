@@ -8,9 +8,10 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Final
 
+from klamm.client.completeness import partition_names
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.existence import topic_names
-from klamm.control.names import misspelling_of, partition_names
+from klamm.control.names import misspelling_of
 from klamm.control.requests.deliveries import GROUP_REQUESTS, deliveries_since, logged, to_group
 from klamm.control.tracking.consumers import former_topics
 from klamm.control.tracking.ledger import Ledger

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable, Mapping
 
+from klamm.client.completeness import partition_names
 from klamm.client.routing import find_topic
 from klamm.control import results
 from klamm.control.call import ControlCall
@@ -12,7 +13,7 @@ from klamm.control.catching_up import scopes
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.existence import topic_names
-from klamm.control.names import are_same_dead_letters, are_siblings, is_clear_typo, misspelling_of, partition_names
+from klamm.control.names import are_same_dead_letters, are_siblings, is_clear_typo, misspelling_of
 from klamm.control.node_context import NodeContext
 from klamm.control.tracking.ledger import AbsenceCheck, Ledger, keep_check
 from klamm.control.waiting.counting import committed_reader, count_records, held_back

@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Collection, Iterable
 from typing import Final
 
 from klamm.client import groups, offsets
+from klamm.client.completeness import partition_names
 from klamm.client.share_progress import finished_offsets
 from klamm.control import results
 from klamm.control.call import ControlCall
@@ -22,7 +23,7 @@ from klamm.control.disruptions.groups import check_stable, epoch_of, group_of, o
 from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.engine_interface import PartitionReader
 from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ControlError, NotYet
-from klamm.control.names import is_clear_typo, misspelling_of, partition_names
+from klamm.control.names import is_clear_typo, misspelling_of
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.consumers import former_topics, has_looked_up_end
 from klamm.control.tracking.fetches import fetched_since, watch_fetches
