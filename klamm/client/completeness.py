@@ -36,6 +36,12 @@ def warn_of_down_brokers() -> Operation[None]:
         yield Incomplete(f"{_are_down(down)}, and left out")
 
 
+def warn_if_down(broker_id: int) -> Operation[None]:
+    """Warn that a broker that the metadata does not list exists, but is down."""
+    if (yield WantsWarnings()) and broker_id in (yield from _down_brokers()):
+        yield Incomplete(f"{_are_down([broker_id])}, and left out")
+
+
 def warn_of_offline_coordinators(topic: str, consequence: str) -> Operation[None]:
     """Warn of `consequence` if a partition of the coordinators' topic has no leader, or may have none."""
     if not (yield WantsWarnings()):

@@ -18,7 +18,7 @@ from klamm.client.operation import (
     error_of,
 )
 from klamm.client.positions import check_offsets
-from klamm.client.routing import COORDINATOR_MOVED, LEADER_MOVED, NO_RESPONSE, by_topic, send_to_coordinator
+from klamm.client.routing import COORDINATOR_MOVED, LEADER_MOVED, NO_RESPONSE, by_topic, no_leader, send_to_coordinator
 from klamm.kproto import errors
 from klamm.kproto.catalog import message_class
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -328,7 +328,9 @@ def _read_share_offsets(group_id: str) -> Operation[_Offsets]:
     for topic in group.topics:
         for row in topic.partitions:
             partition = topic.topic_name, row.partition_index
-            if row.error_code:  # such a row has the start offset 0
+            if row.error_code == errors.LEADER_NOT_AVAILABLE:  # Kafka's message claims that an election is running
+                offsets.failures[partition] = no_leader(*partition)
+            elif row.error_code:  # such a row has the start offset 0
                 offsets.failures[partition] = error_of(row)
             elif row.start_offset >= 0:
                 lag = row.lag if row.lag >= 0 else None
@@ -358,7 +360,9 @@ def lag_in_topics(group: Group, *, with_others: bool = True) -> Operation[GroupL
         for name, topic in (yield FindLeaders(sorted({name for name, _ in partitions}))).items():
             if not isinstance(topic, KafkaError):
                 partitions.update((name, index) for index in topic.leaders)
-    ranges = yield from log_ranges(partitions, is_partial=True)
+    # The warning above has named these partitions, and their log offsets would only cause a second one.
+    offline = {partition for partition, error in offsets.failures.items() if error.code == errors.LEADER_NOT_AVAILABLE}
+    ranges = yield from log_ranges(partitions - offline, is_partial=True)
     lag = GroupLag([], [])
     for count, partition in enumerate(sorted(partitions), 1):
         start, end = ranges.get(partition, (None, None))

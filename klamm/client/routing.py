@@ -139,7 +139,11 @@ def _leader(topic: TopicLeaders | KafkaError, name: str, index: int) -> int | Ka
     leader = topic.leaders.get(index)
     if leader is None:
         return NoSuchPartition(name, index)
-    return leader if leader >= 0 else KafkaError(errors.LEADER_NOT_AVAILABLE, f"{name}-{index} has no leader")
+    return leader if leader >= 0 else no_leader(name, index)
+
+
+def no_leader(name: str, index: int) -> KafkaError:
+    return KafkaError(errors.LEADER_NOT_AVAILABLE, f"{name}-{index} has no leader")
 
 
 def checked(results: dict[TopicPartition, T | KafkaError]) -> dict[TopicPartition, T]:

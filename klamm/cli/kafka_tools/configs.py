@@ -13,7 +13,7 @@ from klamm.cli.connecting import report
 from klamm.cli.kafka_tools.client_configs import Entities, alter_clients, describe_clients
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect
 from klamm.client.blocking import Client
-from klamm.client.completeness import warn_of_down_brokers
+from klamm.client.completeness import warn_if_down, warn_of_down_brokers
 from klamm.client.configs import (
     BROKER,
     BROKER_DEFAULT_SOURCE,
@@ -147,8 +147,10 @@ def _describe(client: Client, kind: str, entity: str | None, *, show_all: bool) 
         known = sorted(topic.name for topic in client.run(list_topics()))
     else:
         known = [*(str(broker.node_id) for broker in client.metadata().brokers), ""]
-        if entity not in known:  # all brokers, or one that is down or does not exist
+        if entity is None:
             client.run(warn_of_down_brokers())
+        elif entity not in known and entity.isdecimal():
+            client.run(warn_if_down(int(entity)))
     if entity is not None and entity not in known:
         print(f"The {kind[:-1]} '{entity}' doesn't exist and doesn't have dynamic config.")
         return
