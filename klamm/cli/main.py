@@ -85,6 +85,8 @@ _OPTION: Final = re.compile(r"(?P<name>--[^=\s]+|-[A-Za-z])=?(?P<value>.*)", re.
 _LIKE_LONG_OPTION: Final = re.compile(r"-[a-z-]{4,}")
 """Matches `-password`, which is read as `-p assword`, so that the password is left over."""
 _ESCAPE: Final = "klamm-escape"
+_C_LOCALE: Final = ("ascii", "surrogateescape")
+"""Stdout's encoding and error handler in the C locale. They pass bytes through, but fail on an accented name."""
 _OWN_ESCAPING: Final = ("start", "embed", "cluster", "explore", "compat")
 """The commands that draw on standard output or print only ASCII there. All others get control characters escaped."""
 
@@ -240,8 +242,10 @@ def _run(args: argparse.Namespace) -> int:
     command = command_module(args.command)
     if args.command in _OWN_ESCAPING:
         return int(command.run(args))
+    from klamm.cli.name_arguments import decode_names
     from klamm.system.plain_text import plain_terminal
 
+    decode_names(args)
     with plain_terminal("stdout"):
         return int(command.run(args))
 
@@ -258,8 +262,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors == "strict":
         codecs.register_error(_ESCAPE, _escape)
         sys.stdout.reconfigure(errors=_ESCAPE)
-    elif isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.encoding == "ascii":
-        sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors)  # the C locale, in which bytes pass through
+    elif isinstance(sys.stdout, io.TextIOWrapper) and (sys.stdout.encoding, sys.stdout.errors) == _C_LOCALE:
+        sys.stdout.reconfigure(encoding="utf-8", errors=sys.stdout.errors)
     if argv is None and (tool := tool_name(sys.argv[0])) is not None:
         return run_tool(tool, sys.argv[1:])
     arguments = _in_order(sys.argv[1:] if argv is None else argv) or ["--help"]

@@ -43,8 +43,13 @@ def test_durations_as_seconds():
 def test_deleting_a_setting_with_its_value_is_not_called_accepted(cluster):
     server = ("-b", cluster.bootstrap_servers)
     done = klamm("topics", "alter-config", "orders", "--delete", "retention.ms=259200000", *server)
-    assert (done.status, done.out) == (2, "")
+    assert (done.status, done.out) == (0, "orders: nothing has changed\n")
     assert "pass --delete retention.ms," in done.err
+    changes = ("--set", "segment.ms=99999999", "--delete", "retention.ms=259200000")
+    done = klamm("topics", "alter-config", "orders", *changes, *server)
+    assert (done.status, done.out) == (0, "orders: 1 setting accepted\n")
+    assert "so retention.ms is not deleted" in done.err
+    assert "99999999" in klamm("topics", "describe", "orders", *server).out
     done = klamm("kafka-configs", "--alter", "--topic", "orders", "--delete-config", "retention.ms=259200000", *server)
     assert "so retention.ms is not deleted" in done.err
 
@@ -57,3 +62,29 @@ def test_an_accented_group_in_an_ascii_locale(cluster, tmp_path):
     done = subprocess.run(command, env=environment, capture_output=True, timeout=60, check=True)
     assert done.stdout.split()[-2:] == [b"0", b"2"]
     assert "  orders  0          2 " in klamm("groups", "describe", "café", "-b", cluster.bootstrap_servers).out
+
+
+def run_with(cluster, line, **variables):
+    command = [*KLAMM, *line.split(), "-b", cluster.bootstrap_servers]
+    return subprocess.run(command, env=clean_environment(**variables), capture_output=True, timeout=60, check=True)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "groups describe thé",
+        "quotas set --client-id thé producer_byte_rate=1000000 --json",
+        "kafka-configs --describe --entity-type clients --entity-name thé",
+    ],
+)
+def test_accented_names_in_an_ascii_locale(cluster, line):
+    cluster.seek("thé", "orders", to=0)
+    klamm("quotas", "set", "--client-id", "thé", "producer_byte_rate=1000000", "-b", cluster.bootstrap_servers)
+    done = run_with(cluster, line, LC_ALL="C", PYTHONUTF8="0", PYTHONCOERCECLOCALE="0")
+    assert done.stdout.decode() == klamm(*line.split(), "-b", cluster.bootstrap_servers).out != ""
+
+
+@pytest.mark.parametrize(("handler", "name"), [("backslashreplace", rb"th\xe9"), ("replace", b"th?")])
+def test_an_explicit_ascii_encoding_is_kept(cluster, handler, name):
+    cluster.seek("thé", "orders", to=0)
+    assert name in run_with(cluster, "groups list", PYTHONIOENCODING=f"ascii:{handler}").stdout

@@ -150,11 +150,11 @@ def _alter_config(client: Client, args: argparse.Namespace) -> int:
     changes = [*dict(args.set).items(), *dict.fromkeys(deleted).items()]
     if not changes:
         raise ValueError("alter-config requires --set KEY=VALUE or --delete KEY")
-    for entry in deleted:
-        name, equals, _ = entry.partition("=")
-        if equals:  # a broker would accept it, and delete nothing
-            raise ValueError(f"--delete takes a name without a value: pass --delete {name}, or use --set")
-    _warn_of_misspelled_settings(deleted)
+    with_values = {entry for entry in deleted if "=" in entry}  # a broker accepts these, and deletes nothing
+    for entry in sorted(with_values):
+        key = entry.partition("=")[0]
+        report(f"--delete takes a name without a value, so {key} is not deleted: pass --delete {key}, or use --set")
+    _warn_of_misspelled_settings([name for name in deleted if name not in with_values])
 
     def alter(name: str) -> Row:
         client.run(alter_configs(TOPIC, name, changes))
@@ -162,7 +162,9 @@ def _alter_config(client: Client, args: argparse.Namespace) -> int:
 
     rows, status = for_each(args.topics, alter)
     # The broker does not say whether a setting had another value before, so the line does not say "changed".
-    show(args, rows, f"{{name}}: {amount(len(changes), 'setting')} accepted")
+    accepted_count = len(changes) - len(with_values)
+    outcome = f"{amount(accepted_count, 'setting')} accepted" if accepted_count else "nothing has changed"
+    show(args, rows, f"{{name}}: {outcome}")
     return status
 
 

@@ -58,8 +58,6 @@ def run(name: str, arguments: Sequence[str]) -> int:
         name, "This tool helps to list, describe and delete consumer groups, and to reset their offsets.", OPTIONS
     )
     args = parser.parse(arguments)
-    # In an ASCII locale, Python has not decoded the UTF-8 of a name such as "café".
-    args.group = [name.encode(errors="surrogateescape").decode(errors="surrogateescape") for name in args.group]
     action = _checked_action(parser, args)
     try:
         with connect(name, args.bootstrap_server, args.command_config) as client:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from klamm.cli.client_access import access_from, read_settings
 from klamm.cli.connecting import PAUSE_S, open_client, parse_bootstrap, report
+from klamm.cli.name_arguments import decode_names
 from klamm.client.blocking import Client, Refused, Unreachable
 from klamm.kproto.release import KAFKA_VERSION
 
@@ -74,6 +75,7 @@ class ToolParser(argparse.ArgumentParser):
             self.error(f"{unknown.lstrip('-').partition('=')[0]} is not a recognized option")
         if args.help or not arguments:
             self.error(self.description or "")
+        decode_names(args)
         return args
 
     def require(self, args: argparse.Namespace, *options: str) -> None:
