@@ -177,3 +177,14 @@ def test_a_rebalance_without_an_assignment_has_an_outcome() -> None:
     ]
     newest = "(events) => page.rebalancesOf(events)[0].outcome"
     assert called("rebalances.js", newest, [[events[:7]], [events]]) == ["?", "no members are left"]
+
+
+def test_the_warning_of_the_observations_is_shown_without_observations() -> None:
+    source = (PAGES / "observations.js").read_text().replace('import { api, useLive } from "./api.js";', "")
+    source = source.replace('from "./', f'from "{PAGES.as_uri()}/')
+    assert result_of(f"""{source}
+let shown;
+const api = () => "", useLive = () => [[shown]];
+const pages = [null, {{ observations: [] }}, {{ observations: [], warnings: ["broker 3"] }}];
+console.log(JSON.stringify(pages.map((page) => ((shown = page), Observations()?.props.of.warnings ?? null))));
+""") == [None, None, ["broker 3"]]

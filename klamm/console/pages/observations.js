@@ -1,4 +1,4 @@
-// Mistakes of applications that their requests show. The section is hidden while there are none.
+// Mistakes of applications that their requests show. The section is hidden while there are none, but a warning is not.
 
 import { api, useLive } from "./api.js";
 import { Warnings } from "./parts.js";
@@ -6,7 +6,7 @@ import { html } from "./vendor/preact-htm.js";
 
 export function Observations() {
   const [[page]] = useLive([api("observations")]);
-  if (!page?.observations?.length) return null;
+  if (!page?.observations?.length) return page?.warnings ? html`<${Warnings} of=${page} />` : null;
   return html`<section class="notice observations" aria-label="Observations">
     <h2>Observations</h2>
     <ul>${page.observations.map(({ text }) => html`<li>${text}</li>`)}</ul>
