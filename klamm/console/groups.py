@@ -44,6 +44,7 @@ def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     """Return one page of the group list. The parameter `topic` selects groups with committed offsets in that topic."""
     search, topic = parameters.text("search", "").casefold(), parameters.text("topic", "")
     offset, limit = parameters.number("offset", 0), parameters.number("limit", 100, 1, ROWS_MAX)
+    cluster = cluster.waiting_once()
     groups = [group for group in (yield from cluster.run(list_groups())) if search in group.group_id.casefold()]
     if topic:
         groups = yield from cluster.run(_reading(groups, topic))

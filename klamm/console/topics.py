@@ -254,7 +254,8 @@ class Topics:
         last = yield from self._last_times([topic], snapshot)
         indexes = sorted(topic.partitions)[offset : offset + limit]
         keys = [(topic.name, index) for index in indexes]
-        starts = yield from self._cluster.offsets(keys, EARLIEST)
+        readable = [key for key in keys if key not in snapshot.unread]  # a frozen leader would cost another timeout
+        starts = yield from self._cluster.offsets(readable, EARLIEST)
         ends = yield from self._cluster.offsets(starts, LATEST)
         rows = []
         for index, key in zip(indexes, keys, strict=True):

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.key_placement import AUTO, PARTITIONERS
-from klamm.client.offsets import LATEST, Position
+from klamm.client.offsets import Position
 from klamm.console.errors import ConsoleError
 from klamm.console.event_stream import EventStream, StreamClosedError
 from klamm.console.parameters import Parameters, time_of
@@ -124,13 +124,16 @@ def _end_offsets(given: object) -> dict[int, int] | None:
     return {each.number("a partition"): each.number("an end offset") for each in pairs}
 
 
+def _joined(indexes: list[int]) -> str:
+    return ", ".join(map(str, sorted(set(indexes))))
+
+
 def _ending(scan: RecordScan) -> Json:
     """Return whether a scan has stopped at its limit, and the warnings about the result if there are any."""
     ending: Json = {"complete": scan.is_complete}
     scan.selection.review(is_done=scan.is_complete)
     warnings = list(scan.selection.warnings)
-    if scan.leaderless:
-        warnings.append(f"partitions that have no leader are left out: {', '.join(map(str, scan.leaderless))}")
+    warnings += [f"partitions {reason} are left out: {_joined(indexes)}" for reason, indexes in scan.left_out.items()]
     if warnings:
         ending["warnings"] = warnings
     return ending
@@ -144,8 +147,9 @@ class Records:
         """Return the matching records as one JSON document."""
         query = yield from self._query(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
         rows: list[Json] = []
-        scan = RecordScan(self._cluster.for_user(parameters.request), self._decoders(parameters), query, rows.extend)
-        yield from scan.run()
+        scan = RecordScan(self._cluster.for_user(parameters.request), self._decoders(parameters), query)
+        yield from scan.prepare()
+        yield from scan.run(rows.extend)
         return {"records": rows, **_ending(scan)}
 
     def stream(self, stream: EventStream, parameters: Parameters) -> Work[None]:
@@ -164,8 +168,9 @@ class Records:
             return None
 
         decoders = self._decoders(parameters)
-        scan = RecordScan(cluster, decoders, query, lambda rows: stream.send("rows", rows), progress)
-        yield from scan.run()
+        scan = RecordScan(cluster, decoders, query)
+        yield from scan.prepare()
+        yield from scan.run(lambda rows: stream.send("rows", rows), progress)
         stream.send("done", _ending(scan))
         if not parameters.flag("follow"):
             return
@@ -197,22 +202,23 @@ class Records:
         }
 
     def export(self, steps: Scope, parameters: Parameters) -> Work[Response]:
-        """Stream all matching records as a file download."""
+        """Stream all matching records as a file download.
+
+        The headers name the partitions that are left out. If another one fails later, the download is aborted.
+        """
         query = yield from self._query(parameters, parameters.number("limit", _EXPORT_MAX, 1, _EXPORT_MAX))
         kind = parameters.text("format", "csv")
         is_jsonl = kind == "jsonl"
         query = query._replace(is_whole=True, has_bytes=is_jsonl, keeps_offset_order=is_jsonl and not query.newest)
         content_type, head, formatted = export.writer(kind)
         cluster, decoders = self._cluster.for_user(parameters.request), self._decoders(parameters)
-        registrations = cluster.topic(query.topic, *query.partitions or ()).partitions
+        scan = RecordScan(cluster, decoders, query)
+        yield from scan.prepare()
         headers = [("Content-Disposition", f'attachment; filename="{query.topic}.{kind}"')]
-        warnings = yield from self._first_filter_warnings(parameters, query)
+        warnings = yield from self._first_filter_warnings(parameters, query._replace(partitions=list(scan.ends)))
         warnings += [f"the parameter {name} is ignored" for name in parameters.unused()]
-        wanted = sorted({(query.topic, index) for index in query.partitions or registrations})
-        readable = yield from cluster.offsets(wanted, LATEST)  # a frozen broker stays the leader until it is fenced
-        left_out = [str(index) for name, index in wanted if (name, index) not in readable]
-        if left_out:
-            warning = f"the export of {query.topic} leaves out partitions that have no leader: {', '.join(left_out)}"
+        for reason, indexes in scan.left_out.items():
+            warning = f"the export of {query.topic} leaves out partitions {reason}: {_joined(indexes)}"
             log.warning("%s", warning)
             warnings.append(warning)
         headers += [("Warning", f"299 klamm {json.dumps(warning)}") for warning in warnings]
@@ -225,7 +231,7 @@ class Records:
 
             def work() -> Work[None]:
                 try:
-                    yield from scan.run()
+                    yield from scan.run(found, progress)
                     body.close()
                 except StreamClosedError:
                     return
@@ -237,7 +243,6 @@ class Records:
             def found(rows: list[Json]) -> None:
                 body.write(json_bytes(formatted(rows)))
 
-            scan = RecordScan(cluster, decoders, query, found, progress)
             body.write(head.encode())
             steps.begin(work())
 
@@ -250,9 +255,10 @@ class Records:
         test = yield from parameters.filter(self._schemas)  # with facts of its own
         trial = ScanQuery(query.topic, query.partitions, query.newest, query.offset, query.time_ms, test, query.limit)
         cluster = self._cluster.for_user(parameters.request)
-        scan = RecordScan(cluster, self._decoders(parameters), trial, lambda rows: None)
+        scan = RecordScan(cluster, self._decoders(parameters), trial)
         with suppress(ConsoleError, KafkaError, ProtocolError):  # the export will meet this error too, and report it
-            yield from scan.run(_TRIAL_OFFSETS)
+            yield from scan.prepare()
+            yield from scan.run(lambda rows: None, offsets_max=_TRIAL_OFFSETS)
             scan.selection.review(is_done=scan.has_read_all)
         return scan.selection.warnings
 

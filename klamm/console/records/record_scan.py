@@ -11,7 +11,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
+from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP, list_offsets
 from klamm.client.reading import SHORT_STEP, RecordPace, fetch_marked, open_batch, open_cursor
 from klamm.console.errors import ConsoleError
 from klamm.console.records.export import raw_field
@@ -32,6 +32,7 @@ _FETCH_BYTES: Final = 512 * 1024
 _SPAN, _SPAN_MAX = 50, 5000
 """The initial and the maximum size of a span: the number of offsets that are read from one partition in one go."""
 _ROWS_PER_STEP: Final = 200
+_NO_LEADER, _LEADER_FAILS = "that have no leader", "that cannot be read from their leader"
 _FEW_PARTITIONS: Final = 20
 """The partition count above which a scan begins by looking up the timestamp of each partition's next record.
 
@@ -87,22 +88,11 @@ class _Lane:
 
 
 class RecordScan:
-    """Executes one `ScanQuery`.
+    """Executes one `ScanQuery`. Call `prepare`, and then `run`."""
 
-    The callback `found` receives the result rows, in order. The callback `progress` receives the number of offsets read
-    so far and the total number. If `progress` returns a `Reply`, the scan pauses until that reply resolves.
-    """
-
-    def __init__(
-        self,
-        cluster: Cluster,
-        decoders: Decoders,
-        query: ScanQuery,
-        found: Callable[[list[Json]], None],
-        progress: Callable[[int, int], Reply[None] | None] = lambda done, total: None,
-    ) -> None:
+    def __init__(self, cluster: Cluster, decoders: Decoders, query: ScanQuery) -> None:
         self._cluster, self._decoders, self._query = cluster, decoders, query
-        self._found, self._progress = found, progress
+        self._lanes: list[_Lane] = []
         self.selection = Selection(query.test, decoders)
         self._sign = -1 if query.newest else 1
         self._pending: list[_PendingRow] = []
@@ -110,8 +100,8 @@ class RecordScan:
         self._done = self._total = 0
         self.ends: dict[int, int] = {}
         """The end offsets of the partitions when the scan began."""
-        self.leaderless: list[int] = []
-        """The partitions that the scan cannot read."""
+        self.left_out: dict[str, list[int]] = {}
+        """The partitions that the scan cannot read, by the reason, such as "that have no leader"."""
 
     @property
     def is_complete(self) -> bool:
@@ -122,49 +112,58 @@ class RecordScan:
     def has_read_all(self) -> bool:
         return self.is_complete and self._done == self._total
 
-    def run(self, offsets_max: float = float("inf")) -> Work[None]:
-        """Scan up to the query's limit, or until about `offsets_max` offsets are read."""
-        lanes = yield from self._lanes()
-        self._total = sum(lane.high - lane.low for lane in lanes)
-        self._progress(0, self._total)
-        heap = [(lane.bound, lane.index, lane) for lane in lanes]
+    def run(
+        self,
+        found: Callable[[list[Json]], None],
+        progress: Callable[[int, int], Reply[None] | None] = lambda done, total: None,
+        offsets_max: float = float("inf"),
+    ) -> Work[None]:
+        """Scan up to the query's limit, or until about `offsets_max` offsets are read.
+
+        `found` receives the result rows, in order. `progress` receives the number of offsets read so far and the total
+        number. If it returns a `Reply`, the scan pauses until that reply resolves. Raises KafkaError if a partition
+        fails that is not in `left_out`.
+        """
+        self._total = sum(lane.high - lane.low for lane in self._lanes)
+        progress(0, self._total)
+        heap = [(lane.bound, lane.index, lane) for lane in self._lanes]
         heapq.heapify(heap)
         while heap and self._left > 0 and self._done < offsets_max:
             _, _, lane = heapq.heappop(heap)
             yield from self._read(lane)
             if lane.low < lane.high:
                 heapq.heappush(heap, (lane.bound, lane.index, lane))
-            yield from self._emit(heap[0][0] if heap else float("inf"))
-            if (full := self._progress(self._done, self._total)) is not None:
+            yield from self._emit(heap[0][0] if heap else float("inf"), found)
+            if (full := progress(self._done, self._total)) is not None:
                 yield full
 
-    def _lanes(self) -> Work[list[_Lane]]:
+    def prepare(self) -> Work[None]:
+        """Look up the offsets to read, and set `ends` and `left_out`."""
         query = self._query
         topic = self._cluster.topic(query.topic, *query.partitions or ())
         indexes = topic.partitions if query.partitions is None else query.partitions
         partitions = [(topic.name, index) for index in indexes]
+        # Each lookup skips the partitions that have failed, so that a frozen leader costs one timeout.
         starts = yield from self._cluster.offsets(partitions, EARLIEST)
-        ends = yield from self._cluster.offsets(partitions, LATEST)
-        times = {}
-        if query.time_ms is not None:
-            times = yield from self._cluster.offsets(partitions, query.time_ms)
-        lanes = []
+        ends = yield from self._cluster.offsets(starts, LATEST)
+        firsts = starts if query.time_ms is None else (yield from self._cluster.offsets(ends, query.time_ms))
+        registrations = self._cluster.topic(query.topic, *indexes).partitions  # a leader may be gone by now
         for key in partitions:
             _, index = key
-            if key not in starts or key not in ends:
-                self.leaderless.append(index)
+            if key not in ends or key not in firsts:
+                reason = _NO_LEADER if registrations[index].leader < 0 else _LEADER_FAILS
+                self.left_out.setdefault(reason, []).append(index)
                 continue
-            low, high = starts[key].offset, ends[key].offset
+            low, high = firsts[key].offset, ends[key].offset
             self.ends[index] = high
-            if query.time_ms is not None:
-                low = times[key].offset if key in times and times[key].offset >= 0 else high
-            elif query.offset is not None:
+            if low < 0:  # all records are older than `time_ms`
+                continue
+            if query.time_ms is None and query.offset is not None:
                 low = max(low, query.offset)
             if low < high:
-                lanes.append(_Lane(index, low, high))
-        if len(lanes) > _FEW_PARTITIONS and query.offset is None:
-            yield from self._find_bounds(lanes)
-        return lanes
+                self._lanes.append(_Lane(index, low, high))
+        if len(self._lanes) > _FEW_PARTITIONS and query.offset is None:
+            yield from self._find_bounds(self._lanes)
 
     def _find_bounds(self, lanes: list[_Lane]) -> Work[None]:
         query = self._query
@@ -186,7 +185,7 @@ class RecordScan:
         while offset < end and (newest or len(matches) < limit):
             fetched = yield from self._cluster.run(fetch_marked((self._query.topic, lane.index), offset, _FETCH_BYTES))
             size += len(fetched.data)
-            following = offset
+            following = offset if fetched.data else (yield from self._log_start(lane))
             for batch, mark in marked(fetched):
                 if batch.base_offset >= lane.high or (not newest and len(matches) >= limit):
                     break
@@ -211,6 +210,11 @@ class RecordScan:
             lane.span = max(lane.span * _FETCH_BYTES // size, 1)
         elif size < _FETCH_BYTES:
             lane.span = min(lane.span * 2, _SPAN_MAX)
+
+    def _log_start(self, lane: _Lane) -> Work[int]:
+        """Return where to go on after an empty fetch, because retention may have deleted the next records."""
+        partition = self._query.topic, lane.index
+        return (yield from self._cluster.run(list_offsets([partition], EARLIEST)))[partition].offset
 
     def _search(self, lane: _Lane, batch: Batch, mark: Mark, matches: deque[tuple[Record, Mark]]) -> Work[int | None]:
         """Add a batch's matching records to `matches`.
@@ -251,7 +255,7 @@ class RecordScan:
         if len(self._pending) > 4 * self._query.limit:
             self._pending = heapq.nsmallest(self._left, self._pending)
 
-    def _emit(self, bound: float) -> Work[None]:
+    def _emit(self, bound: float, found: Callable[[list[Json]], None]) -> Work[None]:
         """Emit the buffered rows whose sort key is at most `bound`.
 
         No unread record may have a sort key below `bound`.
@@ -264,7 +268,7 @@ class RecordScan:
                 rows.append(heapq.heappop(self._pending).row)
                 self._left -= 1
             if rows:
-                self._found(rows)
+                found(rows)
             if len(rows) < _ROWS_PER_STEP:
                 return
             yield
