@@ -11,7 +11,19 @@ from klamm.cli import main
 from klamm.cli.kafka_tools import TOOLS
 from klamm.console import api
 from tests.cli.completeness.readings import NOT_READING, READINGS
-from tests.cli.completeness.troubles import LATE, SAME, SAYS_SO, SILENT, Trouble, judge, open_shop, verdict
+from tests.cli.completeness.troubles import (
+    CRASH,
+    FALSE_WARNING,
+    LATE,
+    SAME,
+    SAYS_SO,
+    SILENT,
+    Result,
+    Trouble,
+    judge,
+    open_shop,
+    verdict,
+)
 
 INTERNAL_TOPICS = ["__consumer_offsets", "__share_group_state", "__transaction_state", "_schemas"]
 TROUBLES = [
@@ -19,9 +31,13 @@ TROUBLES = [
     *(Trouble("stop", 3, offline=topic) for topic in ["orders", *INTERNAL_TOPICS]),
     Trouble("pause", 3, is_fenced=False),
 ]
-LANDING = [("orders offline", True), ("__consumer_offsets offline", False), ("__share_group_state offline", False)]
-MAY_NOT_CHECK = re.compile(r"klamm: groups may be missing, because broker \d is down, and this user may not check .*")
-"""An ordinary user cannot find out whether a broker had the only replica of a coordinator's partition."""
+LANDING = [
+    ("stop 1", True),  # other brokers take over, so only the readings about brokers may warn
+    ("orders offline", True),
+    ("__consumer_offsets offline", False),
+    ("__share_group_state offline", False),
+]
+DENIED = r"(?i)authorization.failed|not authorized|needs (the right to )?[A-Z_]+ on"
 USER_SPECIFIC = r'(?m:^_schemas\n)|"user":"[^"]*"'
 """Kafka hides the topic `_schemas` from an ordinary user, and the console's page of ACLs names the user."""
 
@@ -48,14 +64,39 @@ def shop(tmp_path):
 def test_results_after_a_failure(shop, trouble, is_admin):
     wrong = {}
     for reading, (outcome, result) in judge(shop, trouble, READINGS, is_admin=is_admin).items():
-        if outcome in (SILENT, LATE):
+        if outcome not in (SAME, SAYS_SO):
             wrong[reading.line] = outcome, result
-        elif reading.is_about_brokers:
-            if not result.complaint and trouble.is_fenced:
-                wrong[reading.line] = "does not say that a broker is missing", result
-        elif outcome == SAYS_SO and not trouble.hides_data and not MAY_NOT_CHECK.fullmatch(result.complaint):
-            wrong[reading.line] = "warns although other brokers have taken over", result
+        elif reading.is_about_brokers and not result.complaint and trouble.is_fenced:
+            wrong[reading.line] = "does not say that a broker is missing", result
     assert not wrong
+    if trouble.offline == "orders" and is_admin:  # a test of its own would have to start another cluster
+        check_that_each_gap_is_named_once_and_only_where_it_matters(shop)
+
+
+@pytest.mark.parametrize(
+    ("result", "expected"),
+    [
+        (Result("a", "orders-1 has no leader"), SAYS_SO),
+        (Result("a", "something else"), SILENT),
+        (Result("a\nb", "something else"), FALSE_WARNING),
+        (Result("a", "orders-1 has no leader\nstatus 500"), CRASH),
+        (Result("a", "Traceback (most recent call last):\nKafkaError: orders-1 has no leader"), CRASH),
+        (Result("a", "orders-1 has no leader", timeouts=2), LATE),
+    ],
+)
+def test_the_judge_accepts_only_a_timely_complaint_about_the_failure(result, expected):
+    assert verdict(READINGS[0], Result("a\nb", ""), result, Trouble("stop", 3, "orders").cause) == expected
+
+
+def check_that_each_gap_is_named_once_and_only_where_it_matters(shop):
+    """Check some exact warnings after broker 3 has taken partitions of orders offline."""
+    assert shop.command("groups describe workers", "admin").complaint == (
+        "klamm: the offsets of group workers in orders-1, orders-2 cannot be read "
+        "(LEADER_NOT_AVAILABLE: orders-1 has no leader)"
+    )
+    describe = "kafka-configs --describe --entity-type brokers --entity-name"
+    assert shop.command(f"{describe} 77", "admin").complaint == ""
+    assert shop.command(f"{describe} 3", "admin").complaint == "klamm: broker 3 is down, and left out"
 
 
 def test_an_ordinary_user_gets_the_same_result_or_an_error_and_nothing_hidden(shop, tmp_path):
@@ -75,7 +116,7 @@ def test_an_ordinary_user_gets_the_same_result_or_an_error_and_nothing_hidden(sh
         result = shop.read(reading, is_admin=False)
         assert not re.search("bonus_cents" if reading.is_route else "salaries|payroll", str(result)), reading
         masked = reading._replace(volatile="|".join(filter(None, [reading.volatile, USER_SPECIFIC])))
-        assert verdict(masked, expected[reading], result) in (SAME, SAYS_SO), (reading, result)
+        assert verdict(masked, expected[reading], result, DENIED) in (SAME, SAYS_SO), (reading, result)
     for path in "/api/topic/schemas?name=salaries", "/api/live?watch=/api/topic/schemas%3Fname%3Dsalaries":
         assert "bonus_cents" in shop.route(path, "admin").output
         assert "needs the right to READ on TOPIC _schemas" in shop.route(path, "bob").complaint

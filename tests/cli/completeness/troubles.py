@@ -1,6 +1,7 @@
 """Runs the readings on a healthy cluster and again after a failure, and compares the results.
 
 A command's time is counted instead of measured: its pauses and its waits for a frozen broker only advance a clock.
+For a route, the requests to a frozen broker are counted.
 """
 
 import base64
@@ -22,12 +23,24 @@ from klamm.cli.client_access import access_from, read_settings
 from klamm.cli.connecting import open_client, parse_bootstrap
 from klamm.client import topics
 from klamm.client.wire_client import WireClient
+from klamm.console.cluster import CLIENT_ID as CONSOLE_CLIENT_ID
+from klamm.server.cluster_client import ClusterClient
 from klamm.server.shares import state_client
 from klamm.testing import Cluster
 from tests.cli.completeness.readings import GROUPS
 
 TIMEOUT_S = 10
-SAME, SAYS_SO, SILENT, LATE = "same", "says so", "silently different", "late"
+SAME, SAYS_SO, SILENT, LATE = "same", "says so", "different, and does not say why", "late"
+CRASH, FALSE_WARNING = "crashes", "warns although nothing is missing, or of something else"
+MAY_NOT_CHECK = re.compile(r"klamm: groups may be missing, because broker \d is down, and this user may not check .*")
+"""An ordinary user cannot find out whether a broker had the only replica of a coordinator's partition."""
+_CRASH = re.compile(r"Traceback|status 500")
+_TIMED_OUT = "no response .*in time|does not respond|cannot be read"
+_OFFLINE_CAUSES = {
+    "orders": r"orders-\d|partitions that have no leader",
+    "__consumer_offsets": "__consumer_offsets|The coordinator is not available",
+    "_schemas": "_schemas|[Rr]egistry",
+}
 SCHEMA = {"type": "record", "name": "Payment", "fields": [{"name": "cents", "type": "int"}]}
 CONFIG = {
     "offsets.topic.num.partitions": 3,
@@ -64,21 +77,49 @@ class Trouble(NamedTuple):
     def hides_data(self):
         return bool(self.offline) or not self.is_fenced
 
+    @property
+    def cause(self):
+        """The pattern of the complaints that can explain a missing part of a result."""
+        if not self.is_fenced:
+            return _TIMED_OUT
+        return _OFFLINE_CAUSES.get(self.offline, self.offline or "(?!)")
+
+    @property
+    def broker_cause(self):
+        """The pattern of the complaints that name the broker. `cluster status` does that in its table."""
+        return rf"broker {self.broker}\b|\Astatus 1\Z" + ("" if self.is_fenced else f"|{_TIMED_OUT}")
+
 
 class Result(NamedTuple):
-    """`complaint` has the warnings and errors. `silent_s` is how long the command has waited before the first one."""
+    """`complaint` has the warnings and errors.
+
+    `silent_s` is how long a command has waited before the first one. `timeouts` is how often a route has waited for a
+    frozen broker.
+    """
 
     output: str
     complaint: str
     silent_s: float = 0
+    timeouts: int = 0
 
 
-def verdict(reading, expected, result):
+def verdict(reading, expected, result, cause):
+    """Compare a result with the healthy cluster's. Only a complaint that matches `cause` excuses a difference."""
+    if _CRASH.search(result.complaint):
+        return CRASH
     if result.silent_s > TIMEOUT_S * 1.25 or (result.silent_s >= TIMEOUT_S and not result.complaint):
-        return LATE  # the margin is for the last pause, and for skipping a frozen bootstrap broker
-    if result.complaint and result.complaint != expected.complaint:
+        return LATE  # the margin is for the last pause
+    if result.timeouts > (2 if '"error"' in result.complaint else 1):
+        return LATE  # before a route fails, it retries once, because another broker may have taken over
+    known_lines = expected.complaint.splitlines()
+    news = "\n".join(line for line in result.complaint.splitlines() if line not in known_lines)
+    if re.search(cause, news):
         return SAYS_SO
-    return SAME if reading.stable_lines(result.output) == reading.stable_lines(expected.output) else SILENT
+    if reading.stable_lines(result.output) != reading.stable_lines(expected.output):
+        return SILENT
+    if not news:
+        return SAME
+    return SAYS_SO if MAY_NOT_CHECK.fullmatch(news) else FALSE_WARNING
 
 
 class CountingClock:
@@ -187,12 +228,31 @@ class Shop:
                 raise TimeoutError
             return read(client, size)
 
-        with patch("klamm.cli.connecting.time", clock), patch.object(WireClient, "_read", read_unless_frozen):
+        with (
+            patch("klamm.cli.connecting.time", clock),
+            patch.object(WireClient, "_read", read_unless_frozen),
+            patch("klamm.client.bootstrap._HEAD_START_S", 0.1 if is_frozen else TIMEOUT_S),  # its threads really wait
+        ):
             yield clock
+
+    @contextmanager
+    def _counting_timeouts(self):
+        """Collect the requests that the console sends to a frozen broker."""
+        trouble, send, requests = self._trouble, ClusterClient._send, []
+        frozen = trouble.broker if trouble is not None and trouble.action == "pause" else None
+
+        def counting_send(client, destination, request, newest):
+            if destination == frozen and client._client_id == CONSOLE_CLIENT_ID:
+                requests.append(request)
+            return send(client, destination, request, newest)
+
+        with patch.object(ClusterClient, "_send", counting_send):
+            yield requests
 
     def route(self, path, user):
         login = base64.b64encode(f"{user}:{user}-secret".encode()).decode()
-        with closing(http.client.HTTPConnection(urlsplit(self.urls["console"]).netloc, timeout=120)) as connection:
+        connection = http.client.HTTPConnection(urlsplit(self.urls["console"]).netloc, timeout=120)
+        with closing(connection), self._counting_timeouts() as unanswered:
             connection.request("GET", path, headers={"Authorization": f"Basic {login}"})
             response = connection.getresponse()
             if path.startswith("/api/live") and response.status == 200:  # it never ends, so take its first event
@@ -201,8 +261,9 @@ class Shop:
                 body = response.read().decode()
         complaints = re.findall(r'"(?:warnings": ?\[|error": ?|problem": ?)"[^"]*', body)
         complaints += response.headers.get_all("Warning", [])
-        complaints += [] if response.status == 200 else [f"status {response.status}"]
-        return Result(body, "\n".join(complaints))
+        if response.status != 200:
+            complaints = [*(complaints or [body]), f"status {response.status}"]
+        return Result(body, "\n".join(complaints), timeouts=len(unanswered))
 
 
 @contextmanager
@@ -231,7 +292,8 @@ def judge(shop, trouble, readings, *, is_admin):
     attempts = 2 if trouble.offline == "__share_group_state" else state_client.ATTEMPTS
     with patch.object(state_client, "ATTEMPTS", attempts):
         results = [shop.read(reading, is_admin=is_admin) for reading in readings]
-    return {
-        reading: (verdict(reading, before, after), after)
-        for reading, before, after in zip(readings, expected, results, strict=True)
-    }
+    verdicts = {}
+    for reading, before, after in zip(readings, expected, results, strict=True):
+        cause = trouble.broker_cause if reading.is_about_brokers else trouble.cause
+        verdicts[reading] = verdict(reading, before, after, cause), after
+    return verdicts
