@@ -9,6 +9,9 @@ import pytest
 from confluent_kafka import Producer
 
 from compat.features.commands.in_process import klamm
+from klamm.client import groups
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.testing import Cluster
 from tests.console.running import Console
 from tests.untidy_topics import read_topic
@@ -203,3 +206,21 @@ def test_damage_in_the_metadata_log_stops_the_node_as_verify_predicts(tmp_path):
     assert klamm("log", "repair", "--cut-metadata", directory).out.count("new records reuse these offsets") == 1
     with Cluster(data_dir=tmp_path) as cluster:
         assert [record.value for record in cluster.records("kept")] == [b"x"]
+
+
+def test_a_lag_of_the_rest_api_names_an_unreadable_offset(caplog, monkeypatch):
+    read_offsets = groups._read_offsets
+
+    def with_a_failure(group_id, group_type):
+        offsets = yield from read_offsets(group_id, group_type)
+        del offsets.committed["t", 1]
+        offsets.failures["t", 1] = KafkaError(errors.UNSTABLE_OFFSET_COMMIT)
+        return offsets
+
+    caplog.set_level("WARNING", "klamm")
+    with Cluster(rest=True, topics={"t": 2}, process=False) as cluster:
+        cluster.seek("g", "t", to=0)
+        monkeypatch.setattr(groups, "_read_offsets", with_a_failure)
+        cluster_id = json.loads(rest(cluster, "/v3/clusters"))["data"][0]["cluster_id"]
+        rest(cluster, f"/v3/clusters/{cluster_id}/consumer-groups/g/lags")
+        assert "the offsets of group g in t-1 cannot be read" in caplog.text
