@@ -360,9 +360,8 @@ def test_the_registry_of_another_cluster_gets_a_warning_if_the_target_has_its_ow
 def test_plain_lines_say_what_they_lose(cluster):
     records = [{"topic": "old", "partition": 0, "offset": 0, "timestamp": 1, "value": "x"}]
     assert "array of records" in warnings_of("produce plain", json.dumps(records))
-    assert warnings_of("consume plain -e -K :") == ""
-    cluster.produce("plain", None, key="a")
-    assert "offset 1 is a tombstone" in warnings_of("consume plain -e -K :")
+    assert warnings_of("produce plain -K : --tombstone", "a:") == ""
+    assert "pass --tombstone" in warnings_of("produce plain -K :", "a:")
 
 
 @pytest.mark.parametrize("options", ["", "--json"])

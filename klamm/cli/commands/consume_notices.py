@@ -37,15 +37,12 @@ class Notices:
         self._may_say_waiting = sys.stderr.isatty() and not args.exit
         is_one_value_per_line = not (args.json or args.format or registry_url(args) or args.value_proto)
         self._checks_line_breaks = is_one_value_per_line and not sys.stdout.isatty()  # a terminal gets them escaped
-        self._checks_tombstones = bool(args.key_separator) and not sys.stdout.isatty()
 
     def on_poll(self, records: list[Consumed], printed: list[Consumed]) -> None:
         """Update the terminal, before a poll's records are printed."""
         self._check_schemas(records)
         if self._checks_line_breaks:
             self._check_line_breaks(printed)
-        if self._checks_tombstones:
-            self._check_tombstones(printed)
         read_count = len(records)
         self._read_count += read_count
         is_waiting = self._empty_since_s is not None and time.monotonic() - self._empty_since_s >= _WAITING_S
@@ -81,15 +78,6 @@ class Notices:
                     f"{topic}-{index}, offset {record.offset} has a line break: for one line per record, pass --json"
                 )
                 return
-
-    def _check_tombstones(self, records: list[Consumed]) -> None:
-        if tombstone := next((each for each in records if each.record.value is None), None):
-            (topic, index), record, _ = tombstone
-            self._checks_tombstones = False
-            report(
-                f"{topic}-{index}, offset {record.offset} is a tombstone, and is printed like an empty value: "
-                "to tell them apart, pass --json"
-            )
 
     def _show_progress(self, count: int) -> None:
         if self._advance is None and sys.stderr.isatty():

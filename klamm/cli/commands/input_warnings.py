@@ -59,6 +59,7 @@ class InputWarnings:
         self._line_count = 0
         self._first_lines: list[bytes] = []
         self._checks_schema = True
+        self._checks_empty_values = bool(args.key_separator)  # `consume -K` prints a tombstone that way
         self._unchecked_registry = None if schemas is None else schemas.registry
         self._parts_with_own_ids = [part for part in PARTS if not _is_replaced(args, part)]
         if schemas is not None:
@@ -92,6 +93,9 @@ class InputWarnings:
             if hint := hint_for_other_registry(self._client, self._unchecked_registry):
                 report(hint)
             self._unchecked_registry = None
+        if self._checks_empty_values and any(record.value == b"" for record in records):
+            self._checks_empty_values = False
+            report("a line with only a key is sent with an empty value: for a tombstone, pass --tombstone")
         self._line_count += len(records)
         for warning in self._client.run(self.check.before_writing(records, time.time_ns() // 1_000_000)):
             report(warning)
