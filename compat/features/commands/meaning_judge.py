@@ -273,7 +273,7 @@ class Judge:
 
     def exported(self, name: str) -> str:
         console = Console({"console": self.source.console_url})
-        return console.ask(f"/api/export?topic={name}&format=jsonl&start=oldest").body.decode()
+        return bytes(console.ask(f"/api/export?topic={name}&format=jsonl&start=oldest").body).decode()
 
     # -- ways in
 
