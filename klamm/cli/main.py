@@ -82,7 +82,7 @@ _EPILOG: Final = """\
 address, or -b HOST:PORT, or the variable KLAMM_BOOTSTRAP_SERVER.
 See 'klamm COMMAND --help' for the options."""
 _OPTION: Final = re.compile(r"(?P<name>--[^=\s]+|-[A-Za-z])=?(?P<value>.*)", re.DOTALL)
-_LIKE_LONG_OPTION: Final = re.compile(r"-[a-z-]{4,}")
+_LIKE_LONG_OPTION: Final = re.compile(r"-[a-z][a-z-]{3,}")
 """Matches `-password`, which is read as `-p assword`, so that the password is left over."""
 _ESCAPE: Final = "klamm-escape"
 _C_LOCALE: Final = ("ascii", "surrogateescape")

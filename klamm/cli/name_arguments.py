@@ -26,7 +26,12 @@ def decode_names(args: argparse.Namespace) -> None:
             setattr(args, option, _decoded(getattr(args, option)))
 
 
+def decoded_name(text: str) -> str:
+    """Decode an argument that has turned out to be a name, and not a path."""
+    return text.encode(errors="surrogateescape").decode(errors="surrogateescape")
+
+
 def _decoded(value: Any) -> Any:
     if isinstance(value, str):
-        return value.encode(errors="surrogateescape").decode(errors="surrogateescape")
+        return decoded_name(value)
     return [_decoded(each) for each in value] if isinstance(value, list) else value

@@ -81,7 +81,7 @@ def fingerprint_field(schemas: Schemas, schema_id: int, context: str) -> Work[st
 
 
 class SchemaFinder:
-    """Finds schemas by their fingerprints, for records that go to `topic`. It lists the registry's schemas once."""
+    """Finds schemas by their fingerprints, for records that go to `topic`."""
 
     def __init__(self, schemas: Schemas, topic: str) -> None:
         self._schemas, self._topic = schemas.fresh(), topic
@@ -94,6 +94,11 @@ class SchemaFinder:
         if (fingerprint, part) not in self._found:
             self._found[fingerprint, part] = yield from self._search(fingerprint, f"{self._topic}-{part}")
         return self._found[fingerprint, part]
+
+    def forget_listings(self) -> None:
+        """Make the next search for a new fingerprint list the registry's schemas again, because there may be more."""
+        if self._listed or self._found:
+            self._schemas, self._listed = self._schemas.fresh(), {}
 
     def has_found(self, field: object) -> bool:
         """Return whether the registry has the schema that a line's fingerprint field names."""

@@ -61,3 +61,9 @@ def test_an_unknown_option_is_named_without_its_value(command, capsys):
     message, option = capsys.readouterr().err, next(word for word in command.split() if word.startswith("-"))
     name = option.partition("=")[0] if option.startswith("--") else option[:2]
     assert "hunter2" not in message and f" {name}" in message
+
+
+def test_an_extra_word_beside_a_long_option_is_named(capsys):
+    with pytest.raises(SystemExit, match="2"):
+        main(["produce", "orders", "extra", "--json"])
+    assert "unrecognized arguments: extra" in capsys.readouterr().err

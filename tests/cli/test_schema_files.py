@@ -203,7 +203,7 @@ def test_a_refused_deletion_names_its_cause(cluster, monkeypatch):
     monkeypatch.setenv("KLAMM_REGISTRY", cluster.registry_url)
     assert "different registries" in run("schemas delete a-value -b 127.0.0.1:1", 2)
     assert cluster.registry_url in run("schemas delete a-value")
-    assert "pass --permanent" in run("schemas delete a-value", 1)
+    assert "add --permanent" in run("schemas delete a-value", 1)
 
 
 def test_records_can_be_decoded_until_their_subject_is_deleted_permanently(cluster):
@@ -211,6 +211,7 @@ def test_records_can_be_decoded_until_their_subject_is_deleted_permanently(clust
     run("produce orders -r auto --value-schema a.avsc", stdin="7")
     run("schemas register orders-value b.avsc")
     assert run("schemas delete orders-value --version 2 --json")["versions"] == [2]
+    assert "version 2 of orders-value is already" in run("schemas delete orders-value --version 2", 1)
     assert run("schemas delete orders-value --json")["versions"] == [1]
     assert (run("schemas list --json"), values(cluster)) == ([], [7])
     assert "2 versions deleted permanently" in run("schemas delete orders-value --permanent")

@@ -366,6 +366,26 @@ def test_plain_lines_say_what_they_lose(cluster):
 
 @pytest.mark.parametrize("options", ["", "--json"])
 def test_consume_says_once_that_the_registry_lacks_an_id(cluster, options):
-    cluster.produce("plain", values=[(20_000_000 * 99).to_bytes(8), id_prefix(777) + b"data", id_prefix(777) + b"more"])
+    numbers = [(20_000_000 * 99).to_bytes(8)] * 2 + [number.to_bytes(4) * 3 for number in (300, 301)]
+    cluster.produce("plain", values=[*numbers, *[id_prefix(777) + b"data"] * 3])
     (warning,) = warnings_of(f"consume plain -e -r auto {options}").splitlines()
-    assert "offset 1" in warning and "schema id 777" in warning
+    assert "offset 5" in warning and "schema id 777" in warning
+
+
+def test_a_running_pipe_finds_a_schema_that_is_registered_after_its_start(cluster, monkeypatch):
+    def register(name):
+        schema = json.dumps({"type": "record", "name": name, "fields": [{"name": name, "type": "int"}]})
+        with closing(HTTPConnection(cluster.registry_url.removeprefix("http://"))) as connection:
+            headers = {"Content-Type": "application/json"}
+            connection.request("POST", f"/subjects/{name}/versions", json.dumps({"schema": schema}), headers)
+            assert connection.getresponse().status == 200
+        return fingerprint_of("AVRO", [schema])
+
+    def chunks():
+        for name in "first", "second":
+            fields = {"value_schema": {"id": 999}, "value_fingerprint": f"{register(name)}:999"}
+            yield dump({"value": {name: 1}, **fields}).encode()
+
+    monkeypatch.setattr("klamm.cli.commands.produce.input_chunks", chunks)
+    assert warnings_of("produce plain --json -r auto") == ""
+    assert [record.value for record in cluster.records("plain", decode=True)] == [{"first": 1}, {"second": 1}]

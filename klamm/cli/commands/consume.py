@@ -13,7 +13,7 @@ from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli import keep_abbreviations
-from klamm.cli.commands.consume_notices import Notices
+from klamm.cli.commands.consume_notices import Notices, UnknownSchemaIds
 from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_schemas, selection_of
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
@@ -36,7 +36,7 @@ from klamm.client.consumer import Consumer
 from klamm.client.offsets import Position
 from klamm.client.reading import Consumed
 from klamm.schemas.exact_json import json_bytes, write_exact
-from klamm.schemas.record_json import apparent_schema_id, to_json
+from klamm.schemas.record_json import to_json
 from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
@@ -75,8 +75,6 @@ _VALUE_LINE: Final = [b"%v", b"\n"]
 """The default format."""
 _REVIEW_S: Final = 1.0
 """How often a filter may warn if the command has no end to wait for."""
-_LONG_BYTES: Final = 8
-_UNKNOWN_IDS_MAX: Final = 3
 _DECODED: Final = {b"%k": "key", b"%v": "value", b"%s": "value"}
 _ESCAPES: Final = {b"%%": b"%", b"\\n": b"\n", b"\\r": b"\r", b"\\t": b"\t", b"\\\\": b"\\"}
 
@@ -231,26 +229,14 @@ def _text(args: argparse.Namespace, source: SchemaSource | None) -> Callable[[Co
     from klamm.runtime.steps import run_to_completion
     from klamm.schemas.record_values import decode, decode_record, dump_line
 
-    unknown_ids: set[int] = set()
-
-    def check_undecoded(one: Consumed) -> None:
-        """Warn once for each id that the registry lacks. Keys and longs only begin like an id too often."""
-        value = one.record.value or b""
-        schema_id = apparent_schema_id(value) if len(value) != _LONG_BYTES else None
-        if schema_id is not None and schema_id not in unknown_ids and len(unknown_ids) < _UNKNOWN_IDS_MAX:
-            unknown_ids.add(schema_id)
-            if source.schemas.has_registry:
-                place = f"{one.topic}-{one.partition_index}, offset {one.record.offset}"
-                report(
-                    f"{place}: the value begins with what looks like schema id {schema_id}, which the registry lacks"
-                )
+    unknown_ids = UnknownSchemaIds(has_registry=source.schemas.has_registry)
 
     def as_line(one: Consumed) -> bytes:
         (topic, partition), (offset, timestamp, key, value, headers, _), _ = one
         schemas = source.schemas
         decoded = run_to_completion(decode_record(schemas, topic, partition, offset, timestamp, key, value, headers))
         if decoded.value_schema is None and decoded.error is None:
-            check_undecoded(one)
+            unknown_ids.check(one)
         return shown(run_to_completion(dump_line(schemas, decoded))) + b"\n"
 
     def as_text(one: Consumed) -> bytes:
@@ -261,7 +247,7 @@ def _text(args: argparse.Namespace, source: SchemaSource | None) -> Callable[[Co
             if error is not None:
                 report(f"{one.topic}-{one.partition_index}, offset {one.record.offset}: {error}")
             elif schema is None and part == "value":
-                check_undecoded(one)
+                unknown_ids.check(one)
             texts[part] = json_bytes(write_exact(content)) if schema else content
         return formatted(one._replace(record=one.record._replace(**texts)))
 

@@ -15,9 +15,11 @@ from klamm.cli.connecting import report
 from klamm.cli.progress import file_size, progress_bar
 from klamm.client.blocking import Client
 from klamm.client.reading import Consumed
+from klamm.schemas.record_json import apparent_schema_id
 
 _SCHEMA_CHECKS: Final = 1000
 """How many records are examined for a schema id."""
+_LONG_BYTES: Final = 8
 _LINE_BREAK: Final = ord("\n")
 """Searching bytes for a number is several times faster than searching for b"\\n"."""
 _WAITING_S: Final = 0.4
@@ -90,3 +92,28 @@ class Notices:
     def close(self) -> None:
         self._advance = None
         self._bar.close()
+
+
+class UnknownSchemaIds:
+    """Warns once for each topic if its values have a schema id that the registry lacks.
+
+    Binary numbers can begin like an id too. So longs do not count, and two values in a row must have the same id.
+    """
+
+    def __init__(self, *, has_registry: bool) -> None:
+        self._has_registry = has_registry
+        self._last_ids: dict[str, int | None] = {}
+        self._warned_topics: set[str] = set()
+
+    def check(self, undecoded: Consumed) -> None:
+        (topic, index), record, _ = undecoded
+        if not self._has_registry or topic in self._warned_topics or record.value is None:
+            return
+        schema_id = None if len(record.value) == _LONG_BYTES else apparent_schema_id(record.value)
+        if schema_id is not None and self._last_ids.get(topic) == schema_id:
+            self._warned_topics.add(topic)
+            report(
+                f"values such as {topic}-{index}, offset {record.offset} begin with what looks like schema id "
+                f"{schema_id}, which the registry lacks"
+            )
+        self._last_ids[topic] = schema_id

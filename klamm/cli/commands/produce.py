@@ -185,7 +185,7 @@ def _produce(client: Client, args: argparse.Namespace) -> int:
         noun = "document" if args.documents else "line"
         parse = _parser(args, _reader(args, schemas), count, warnings, noun)
         sender = LineProducer(client, producer, parse, args.lines, noun)
-        status = run_reporting(lambda: _send_input(sender, warnings, args.documents))
+        status = run_reporting(lambda: _send_input(sender, warnings, schemas, args.documents))
     summary = f"{amount(sender.count, 'record')} produced"
     if status:
         if sender.has_sent or sender.signals.status:
@@ -202,7 +202,7 @@ def _produce(client: Client, args: argparse.Namespace) -> int:
     return 0
 
 
-def _send_input(sender: LineProducer, warnings: InputWarnings, has_documents: bool) -> int:
+def _send_input(sender: LineProducer, warnings: InputWarnings, schemas: SchemaInput | None, has_documents: bool) -> int:
     """Send standard input, and return the exit status for the signal that has stopped it, or 0."""
     bar = progress_bar("producing", file_size(sys.stdin), not sys.stdin.isatty(), is_delayed=True)
     try:
@@ -211,6 +211,8 @@ def _send_input(sender: LineProducer, warnings: InputWarnings, has_documents: bo
             for lines in split_documents(chunks) if has_documents else chunks:
                 warnings.check_layout(lines)
                 sender.send(lines, before_sending=warnings.check_records)
+                if schemas is not None:
+                    schemas.end_chunk()
     except KeyboardInterrupt:
         return sender.signals.status or 130
     except ReversedExport as error:

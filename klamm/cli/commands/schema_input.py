@@ -10,6 +10,7 @@ from klamm.cli.commands.proto_options import plain_forms
 from klamm.cli.commands.registry_choice import connect_registry
 from klamm.cli.commands.schema_files import SchemaFiles
 from klamm.cli.connecting import report
+from klamm.cli.name_arguments import decoded_name
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.exported_records import from_export, read_record_line
 from klamm.schemas.files.registering import register
@@ -66,6 +67,10 @@ class SchemaInput:
                     self._latest[part] = latest
             except ValueError as error:
                 raise ValueError(f"--{part}-schema {text or 'latest'}: {error}") from None
+
+    def end_chunk(self) -> None:
+        """Note that the next lines may come much later, as in a pipe that follows a topic."""
+        self._finder.forget_listings()
 
     def from_json(self, line: bytes) -> NewRecord:
         """Encode a line of --json input as a record. Raises ValueError."""
@@ -186,7 +191,7 @@ class SchemaInput:
             return None
 
     def _form(self, files: SchemaFiles, part: str, text: str, message: str) -> Form | None:
-        choice, topic = parse_choice(text), self._args.topic
+        choice, topic = parse_choice(decoded_name(text)), self._args.topic
         if not text.startswith("subject:") and (kind := SCHEMA_TYPES.get(os.path.splitext(text)[1].lower())):
             content = files.body(kind, text)
             if message and kind == "PROTOBUF":  # check the message name before registering anything

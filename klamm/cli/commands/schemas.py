@@ -234,7 +234,8 @@ def _delete(registry: RegistryClient, args: argparse.Namespace) -> int:
 def _why_not_deleted(registry: RegistryClient, args: argparse.Namespace, error: NoSchemaError) -> str:
     """Explain a refused deletion in the command's terms."""
     if "soft deleted" in str(error):
-        return f"{args.subject} is already deleted. To also free its ids, pass --permanent"
+        deleted = f"version {args.version} of {args.subject}" if args.version else args.subject
+        return f"{deleted} is already deleted. To also free its ids, add --permanent"
     versions = f"{subject_path(args.subject)}/versions"
     for version in [args.version] if args.version else registry.find(versions) or ():
         if users := registry.find(f"{versions}/{version}/referencedby"):
