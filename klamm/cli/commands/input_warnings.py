@@ -77,6 +77,9 @@ class InputWarnings:
         """Keep a valid line's record for `check_records`. With --json, `row` has the line's fields."""
         if not self._line_count and not self._records and not self._args.json:
             self._check_format(line)
+        if not line and self._checks_empty_values and record.value is not None:
+            self._checks_empty_values = False
+            report("a line with only a key is sent with an empty value: for a tombstone, pass --tombstone")
         self._records.append(record)
         self._rows.append(row)
 
@@ -93,9 +96,6 @@ class InputWarnings:
             if hint := hint_for_other_registry(self._client, self._unchecked_registry):
                 report(hint)
             self._unchecked_registry = None
-        if self._checks_empty_values and any(record.value == b"" for record in records):
-            self._checks_empty_values = False
-            report("a line with only a key is sent with an empty value: for a tombstone, pass --tombstone")
         self._line_count += len(records)
         for warning in self._client.run(self.check.before_writing(records, time.time_ns() // 1_000_000)):
             report(warning)
