@@ -14,6 +14,7 @@ from klamm.kproto.messages.fetch import FetchRequest
 from klamm.kproto.messages.list_groups import ListGroupsRequest
 from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.share_fetch import ShareFetchRequest
+from klamm.runtime.reply import Reply
 from klamm.server.replication.replicas import Replicas
 from tests.server.config.quiet_world import World, run
 from tests.server.config.test_share_group_effects import join
@@ -143,3 +144,40 @@ def test_an_idle_quorum_with_a_short_fetch_timeout_keeps_its_leader() -> None:
         return bool(world.node().metadata.log.raft.epoch == epoch)
 
     assert run(scenario, {"controller.quorum.fetch.timeout.ms": "400"}, dict.fromkeys((1, 2, 3), COMBINED))
+
+
+@pytest.mark.parametrize(("lenient", "is_quick"), [("true", True), ("false", False)])
+@pytest.mark.parametrize("late_node_id", [None, 1, 2])
+def test_followers_fetch_a_new_partition_without_waiting_for_their_last_fetch(lenient, is_quick, late_node_id):
+    """Node 1 leads. It may learn of the partition after its follower, which it then refuses at first."""
+
+    async def scenario(world: World) -> float:
+        async def follow(name: str) -> None:
+            assignments = [{"partition_index": 0, "broker_ids": [1, 2, 3]}]
+            topic = {"name": name, "num_partitions": -1, "replication_factor": -1, "assignments": assignments}
+            await world.ask(fit(CreateTopicsRequest, 7, topics=[topic], timeout_ms=30_000), 7)
+            await world.until(lambda: len(fetching_ids(name)) == 2)
+
+        def fetching_ids(name: str) -> list[object]:
+            partitions = [each for each in world.node(1).broker.replicas if each.topic == name]
+            return [follower for partition in partitions for follower in partition.followers]
+
+        await follow("old")
+        await world.rest(100)
+        since_ms = world.now_ms
+        await follow("new")
+        return world.now_ms - since_ms
+
+    def lagging(self: Replicas, *arguments: Any) -> Any:
+        if self._node_id == late_node_id:
+            late = Reply[None]()
+            self._log_dirs.runtime.clock.call_later(30, lambda: late.resolve(None))
+            yield late
+        yield from update(self, *arguments)
+
+    update = Replicas._update
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Replicas, "_update", lagging)
+        settings = {"klamm.lenient": lenient, "replica.fetch.wait.max.ms": str(WAIT_MS)}
+        took_ms = run(scenario, settings, dict.fromkeys((1, 2, 3), COMBINED))
+    assert (took_ms < 500) == is_quick

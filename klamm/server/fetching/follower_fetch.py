@@ -132,6 +132,8 @@ class _FollowerFetch:
         self._reply: Reply[Message | bytes | None] = Reply()
         session.waiting = self
         self._timer = self._broker.clock.call_later(request.max_wait_ms, self.finish)
+        if (poll := self._context.long_poll) is not None and request.min_bytes <= 1:
+            poll.end = self.finish  # a follower that has a new partition sends another request
         if session.was_touched:
             # This fetch advanced the high watermark, and a coordinator reacted by appending more records.
             session.touch()
@@ -141,6 +143,8 @@ class _FollowerFetch:
         response = self._try_respond(is_due, None if self._results else self._in_step())
         if response is not None:
             self._timer.cancel()
+            if (poll := self._context.long_poll) is not None:
+                poll.end = None
             if self._session.waiting is self:
                 self._session.waiting = None
             self._reply.resolve(response)

@@ -43,13 +43,15 @@ class FetchedPartition:
     leader's.
     """
 
-    __slots__ = ("failures", "is_delayed", "key", "partition", "pending_writes", "sent", "state")
+    __slots__ = ("failures", "is_delayed", "key", "partition", "pending_writes", "refusals", "sent", "state")
 
     def __init__(self, partition: FollowedPartition, failures: int = 0) -> None:
         self.partition = partition
         self.key: Key = (partition.topic_id, partition.index)
         self.failures = failures
         """The number of errors since records were last appended."""
+        self.refusals = 0
+        """How often the leader has refused a fetch in this leader epoch, for example because it lacked the metadata."""
         plog = partition.log
         self.state = following.begin(
             partition.leader_epoch, plog.epochs.latest_epoch, plog.log_end_offset, plog.high_watermark

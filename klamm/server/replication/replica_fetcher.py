@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, cast
 from klamm.coordinators.shares import SHARE_STATE_TOPIC
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.runtime.steps import Pace
 from klamm.runtime.timers import Timers
@@ -38,6 +39,7 @@ log = logging.getLogger(__name__)
 _PARTITIONS_PER_STEP: Final = 64
 """How many partitions of a response are applied in one step. Each may have to create a segment file."""
 _THROTTLED_MS: Final = 100.0
+_FIRST_RETRY_MS: Final = 10.0
 _RETRY_MAX_MS: Final = 60_000.0
 """The maximum retry delay after repeated unexpected errors of a partition.
 
@@ -46,7 +48,7 @@ The first delay is `replica.fetch.backoff.ms`.
 
 
 class FetcherSettings(NamedTuple):
-    """The `replica.*` settings of a broker, in Kafka's units."""
+    """The `replica.*` settings of a broker, in Kafka's units, and `klamm.lenient`."""
 
     wait_max_ms: int = 500
     min_bytes: int = 1
@@ -54,6 +56,7 @@ class FetcherSettings(NamedTuple):
     partition_max_bytes: int = 1_048_576
     backoff_ms: int = 1000
     socket_timeout_ms: int = 30_000
+    is_lenient: bool = False
 
 
 class FetcherDependencies(NamedTuple):
@@ -78,6 +81,8 @@ class ReplicaFetcher:
         self._leader_id = leader_id
         self._client_id = f"broker-{dependencies.node_id}-fetcher-{index}"
         self.requests = 0
+        self._hurried_request = 0
+        """The number of the last fetch that was asked to end early."""
         # A fetch session lasts as long as the connection.
         self._channel = dependencies.brokers.open(
             leader_id, self._client_id, dependencies.settings.socket_timeout_ms, is_negotiating=False
@@ -109,7 +114,17 @@ class ReplicaFetcher:
         self.remove(fetched.key)
         self._partitions[fetched.key] = fetched
         self._guarded(fetched, partial(self._start, fetched))
+        self._end_waiting_fetch()
         self.wake()
+
+    def _end_waiting_fetch(self) -> None:
+        """Ask the leader to respond to the current fetch now, because only the next one can have a new partition.
+
+        A lenient klamm ends a waiting fetch when any other request follows it. Other leaders respond later, in order.
+        """
+        if self._is_in_flight and self._dependencies.settings.is_lenient and self._hurried_request != self.requests:
+            self._hurried_request = self.requests
+            self._channel.send(ApiVersionsRequest(), 0)
 
     def _start(self, fetched: FetchedPartition) -> None:
         pending = fetched.pending()
@@ -329,11 +344,19 @@ class ReplicaFetcher:
             fetched.state.state = State.FAILED
             self._leave_session(fetched)
         elif verdict is ErrorAction.RETRY_LATER:
-            self._delay(fetched, self._dependencies.settings.backoff_ms)
+            self._delay(fetched, self._refusal_backoff_ms(fetched))
+            fetched.refusals += 1
         else:
             fetched.state.state = State.TRUNCATING
             self._leave_session(fetched)
             self._offsets.fetch(topic, index, fetched.state.leader_epoch, partial(self._restart, fetched))
+
+    def _refusal_backoff_ms(self, fetched: FetchedPartition) -> float:
+        """Return the delay after a refused fetch. The leader of a new partition is usually only a moment behind."""
+        settings = self._dependencies.settings
+        if not settings.is_lenient:
+            return settings.backoff_ms
+        return min(settings.backoff_ms, _FIRST_RETRY_MS * 2.0 ** min(fetched.refusals, 16))
 
     def _restart(self, fetched: FetchedPartition, offsets: tuple[int, int] | None) -> None:
         """Recover from an out-of-range offset. `offsets` is the leader's (start, end), or None if the lookup failed."""
@@ -391,6 +414,8 @@ class ReplicaFetcher:
             else:
                 fetched.is_delayed = False
                 self._changed[fetched.key] = fetched
+                if fetched.refusals:
+                    self._end_waiting_fetch()
         self.wake()
 
     def _throttle(self) -> None:

@@ -98,6 +98,7 @@ class ReplicationContext:
             partition_max_bytes=self._int("replica.fetch.max.bytes"),
             backoff_ms=self._int("replica.fetch.backoff.ms"),
             socket_timeout_ms=self._int("replica.socket.timeout.ms"),
+            is_lenient=self._value("klamm.lenient") is True,
         )
         fetcher_dependencies = FetcherDependencies(
             self._node_id,
