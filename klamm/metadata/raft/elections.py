@@ -5,7 +5,7 @@ A vote is on disk before it is sent. A PreVote changes no state (KIP-996).
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
 from klamm.metadata.raft import transitions
@@ -27,6 +27,9 @@ if TYPE_CHECKING:
     from klamm.metadata.raft.replica import RaftReplica
     from klamm.metadata.raft.roles import RoleState
 
+_EARLY_TIMEOUT_MS: Final = 100
+"""With `elects_early`, the first election timeout. Its random part still keeps voters apart."""
+
 
 def start(raft: RaftReplica, now_ms: float) -> None:
     """Enter the initial role, based on the quorum-state file, as Kafka does.
@@ -35,7 +38,7 @@ def start(raft: RaftReplica, now_ms: float) -> None:
     in the same epoch. A replica that voted for itself continues as a candidate.
     """
     election, epoch = raft.stored, raft.epoch
-    deadline_ms = raft.election_deadline_ms(now_ms)
+    deadline_ms = _first_deadline_ms(raft, now_ms)
     voted = None if election.voted_id == NO_NODE else ReplicaKey(election.voted_id, election.voted_directory_id)
     own_vote = voted is not None and voted.node_id == raft.node_id
     state: RoleState
@@ -53,6 +56,17 @@ def start(raft: RaftReplica, now_ms: float) -> None:
     raft.persist(state.election)
     raft.state = state
     raft.effects.append(RoleChanged(state.role, state.epoch, state.leader_id))
+
+
+def _first_deadline_ms(raft: RaftReplica, now_ms: float) -> float:
+    """Return when a replica that starts without a leader begins an election.
+
+    An early one cannot disturb a leader, because it begins with a PreVote, which that leader's followers reject.
+    """
+    settings, deadline_ms = raft.settings, raft.election_deadline_ms(now_ms)
+    if not settings.elects_early or settings.election_timeout_ms <= _EARLY_TIMEOUT_MS:
+        return deadline_ms
+    return now_ms + (deadline_ms - now_ms) * _EARLY_TIMEOUT_MS / settings.election_timeout_ms
 
 
 # -- Vote --

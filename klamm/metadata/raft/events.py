@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 class RaftSettings(NamedTuple):
     """The `controller.quorum.*` settings, with Kafka's defaults.
 
-    `can_become_voter` is True if the node has the controller role.
+    `can_become_voter` is True if the node has the controller role. With `elects_early`, a node that starts without a
+    leader does not wait for the whole election timeout.
     """
 
     listener_name: str = "CONTROLLER"
@@ -33,6 +34,7 @@ class RaftSettings(NamedTuple):
     fetch_snapshot_max_bytes: int = 1 << 20
     can_become_voter: bool = True
     auto_join: bool = False
+    elects_early: bool = False
 
 
 DEFAULTS = RaftSettings()

@@ -8,7 +8,7 @@ import pytest
 
 from klamm.kproto import errors, records
 from klamm.metadata.raft.election_state import ElectionState
-from klamm.metadata.raft.events import AppendControl, Persist, Resign, RoleChanged
+from klamm.metadata.raft.events import AppendControl, Persist, RaftSettings, Resign, RoleChanged
 from klamm.metadata.raft.messages import (
     BeginQuorumEpochRequest,
     BeginQuorumEpochResponse,
@@ -53,6 +53,15 @@ def test_the_first_role_follows_from_quorum_state(election: ElectionState, role:
     quorum = Quorum(election=election)
     assert (quorum.raft.role, quorum.raft.leader_id) == (role, leader_id)
     assert quorum.raft.epoch == max(election.epoch, 3)
+
+
+@pytest.mark.parametrize(("elects_early", "role"), [(True, Role.PROSPECTIVE), (False, Role.UNATTACHED)])
+def test_only_the_first_election_can_come_early(elects_early, role):
+    quorum = Quorum(settings=RaftSettings(elects_early=elects_early))
+    quorum.wait(200)
+    assert (quorum.raft.role, quorum.raft.epoch) == (role, 3)  # a PreVote does not begin an epoch
+    quorum.wait(700)
+    assert quorum.raft.role == role
 
 
 def test_a_replica_without_a_leader_fetches_from_a_bootstrap_server() -> None:
