@@ -33,6 +33,8 @@ RESTART_DELAY_S: Final = 0.5
 RESTART_DELAY_MAX_S: Final = 30.0
 SHORT_RUN_S: Final = 10.0
 """The minimum duration of a healthy run. If a node dies sooner, the delay before its next restart doubles."""
+_FINISH_START_S: Final = 2.0
+"""How long a stop waits for a startup that is nearly complete. That usually takes a tenth of a second."""
 
 
 class Supervisor:
@@ -74,7 +76,7 @@ class Supervisor:
         processes.on_user_signal(partial(self.on_command, b"restart"))
         watching = None
         try:
-            if await self.runner.start_unless(self._stopping):
+            if await self._start_unless_stopped():
                 self._notify(is_first=True)
                 watching = spawn(self._keep_all_running(), "supervise the nodes")
                 watching.add_done_callback(lambda _: self._on_all_ended())
@@ -94,6 +96,29 @@ class Supervisor:
             for node in self.runner.nodes:
                 self._report_failure(node.ended.result() if node.ended.done() else "")
         return self._status
+
+    async def _start_unless_stopped(self) -> bool:
+        """Start the nodes, and return False if a stop is requested first."""
+        cancelled = asyncio.Event()
+        cancelling = spawn(self._cancel_start_after_stop(cancelled), "cancel the startup")
+        try:
+            return await self.runner.start_unless(cancelled) and not self._stopping.is_set()
+        finally:
+            cancelling.cancel()
+
+    async def _cancel_start_after_stop(self, cancelled: asyncio.Event) -> None:
+        """Wait for a stop, and then let the nodes get ready if they nearly are.
+
+        Only a node that is ready can leave together with the others. If one exits before, the others may wait in vain
+        for a quorum, and its registration holds up the next startup until its session has expired.
+        """
+        await self._stopping.wait()
+        if any(node.has_registered for node in self.nodes):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_FINISH_START_S):
+                    for node in self.nodes:
+                        await node.ready_event.wait()
+        cancelled.set()
 
     def stop(self) -> None:
         self._stopping.set()

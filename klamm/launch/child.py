@@ -68,6 +68,8 @@ class NodeProcess:
         self._logs = log_format, log_level
         self._loop = asyncio.get_running_loop()
         self.is_ready = self.is_handed_over = False
+        self.has_registered = False
+        """Whether the controller has registered the broker, which happens shortly before it is ready."""
         self.ready_event = asyncio.Event()
         """Set while `is_ready` is true."""
         self.ended: asyncio.Future[str] = self._loop.create_future()
@@ -90,7 +92,7 @@ class NodeProcess:
         # The name only makes the process recognizable in `ps`.
         arguments = [*ARGUMENTS, self.name]
         self.process = processes.ChildProcess(arguments, self._on_message, self._on_line, self._on_exit)
-        await self._request(json.dumps({"plan": self.plan._asdict(), "logs": self._logs}))
+        await self._request(json.dumps({"plan": self.plan._asdict(), "logs": self._logs, "reports_registration": True}))
         if not self.is_ready:
             message = f"{self.name} ended with {processes.status_text(self.status)} before it was ready"
             raise NodeExited(message, "\n".join(self._output))
@@ -142,6 +144,9 @@ class NodeProcess:
                 except Exception as error:
                     log.exception("cannot read a result from %s", self.name)
                     waiting.set_result(RuntimeError(f"cannot read the result from {self.name}: {error!r}"))
+            return
+        if message["event"] == "registered":
+            self.has_registered = True
             return
         self.is_handed_over |= message["event"] == "handed-over"
         if message["event"] == "serving":
@@ -265,6 +270,8 @@ async def main() -> int:
     if plan.properties is not None:
         plan = plan._replace(properties=[Property(*entry) for entry in plan.properties])
     node = NodeInProcess(plan)
+    if message.get("reports_registration"):  # a parent from before an upgrade would take it for a failed startup
+        node.on_registered = partial(respond, "registered")
     commands = spawn(follow_commands(), "read a command from the parent process")
     commands.add_done_callback(lambda _: stopping.set())
     try:

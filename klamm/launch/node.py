@@ -109,6 +109,8 @@ class NodeInProcess:
         self.plan, self._progress, self._clock = plan, progress, clock
         self.disk: Disk = _memory_disk() if plan.in_memory else RealDisk()
         self.is_ready = False
+        self.on_registered: Callable[[], None] = lambda: None
+        """Called during startup, once the controller has registered the broker."""
         self.ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._ending: asyncio.Future[None] | None = None
         self._services: Mapping[str, HttpService] = {}
@@ -185,7 +187,7 @@ class NodeInProcess:
             initial_voters=plan.initial_voters,
             can_pause=plan.can_pause,
         )
-        await node.start(self._progress)
+        await node.start(self._progress, self.on_registered)
         try:
             await self._complete(node)
         except BaseException:

@@ -141,12 +141,14 @@ class Node:
         lifecycle = self.broker.lifecycle if self._has_metadata else None
         return -1 if lifecycle is None else lifecycle.broker_epoch
 
-    async def start(self, progress: Progress | None = None) -> None:
+    async def start(self, progress: Progress | None = None, on_registered: Callable[[], None] = lambda: None) -> None:
         """Start the node, and return once it serves clients. Raises LogDirError, StorageError, OSError or KafkaError.
 
         StorageError is also raised if the node fails while it waits for the rest of the cluster. `progress(done,
-        total)` is called with the number of loaded logs, and may be called on any thread.
+        total)` is called with the number of loaded logs, and may be called on any thread. `on_registered` is called
+        once the controller has registered the broker.
         """
+        self._on_registered = on_registered
         loop = asyncio.get_running_loop()
         self.failed, self.handed_over = loop.create_future(), loop.create_future()
         self._progress = progress
@@ -439,6 +441,7 @@ class Node:
         addresses = await self._listeners.bind_for_clients()
         rack = self.config.get("broker.rack")
         await lifecycle.register(addresses, None if rack is None else str(rack))
+        self._on_registered()
         # Until the broker has read its own registration, the metadata may describe it as it was before a crash.
         await self.metadata.reached(lifecycle.broker_epoch)
         await lost.report(lifecycle)

@@ -1,7 +1,8 @@
-"""A fake node process for the supervisor's tests. Its `habit` setting is empty, die, never, deaf, once or timed.
+"""A fake node process for the supervisor's tests. Its `habit` setting is empty, die, never, late, deaf, once or timed.
 
 It reports ready immediately, prints the commands that it receives, and exits when its pipe is closed. With `timed` it
 also prints their times, because lines from different nodes are not read in the order in which they were written.
+With `late` it reports its registration, and is ready once the file `go` exists.
 """
 
 import json
@@ -19,12 +20,16 @@ def main():
         return 3
     if habit == "once":
         open(marker, "x").close()
+    if habit == "late":
+        print(json.dumps({"event": "registered"}), flush=True)
+        while not os.path.exists(f"{plan['cluster_dir']}/go"):
+            time.sleep(0.005)
     if habit != "never":
         serving = {"node_id": node_id, "pid": os.getpid(), "address": f"h:{node_id}", "roles": plan["roles"]}
         print(json.dumps({"event": "serving", "serving": {**serving, "cluster_id": "c", "urls": {}}}), flush=True)
     for line in sys.stdin:
         command = line.strip()
-        if command == "stop" or habit == "timed":
+        if command == "stop" or habit in ("timed", "late"):
             print(f"got {command}{f' {time.monotonic()}' if habit == 'timed' else ''}", file=sys.stderr, flush=True)
         if command == "leave":
             print(json.dumps({"event": "left"}), flush=True)

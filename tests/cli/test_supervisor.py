@@ -139,6 +139,27 @@ async def test_stop_during_start(tmp_path: Path) -> None:
     assert cluster.reported == []
 
 
+async def test_a_stop_lets_registered_nodes_get_ready_and_leave_together(tmp_path, monkeypatch):
+    monkeypatch.setattr(supervisor, "_FINISH_START_S", 60)
+    cluster = Cluster(tmp_path, ("", "late"))
+    await cluster.until(lambda: cluster.supervisor.nodes[1].has_registered)
+    cluster.supervisor.stop()
+    for _ in range(100):  # enough iterations for a cancelled startup to end
+        await asyncio.sleep(0)
+    (tmp_path / "go").touch()
+    assert await cluster.running == 0
+    assert "node-2 | got leave" in cluster.lines and cluster.reported == []
+
+
+async def test_a_stop_does_not_wait_for_ever_for_a_registered_node(tmp_path, monkeypatch):
+    monkeypatch.setattr(supervisor, "_FINISH_START_S", 0.01)
+    cluster = Cluster(tmp_path, ("late", "never"))
+    (tmp_path / "go").touch()
+    await cluster.until(lambda: cluster.supervisor.nodes[0].has_registered)
+    cluster.supervisor.stop()
+    assert await cluster.running == 0
+
+
 async def test_controllers_stop_after_the_brokers(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("", "", ""), apart=True)
     await cluster.until(lambda: cluster.reported)
