@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import atexit
 import codecs
 import contextlib
 import gc
@@ -271,8 +272,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         return run_tool(tool, _tool_arguments(tool, arguments[1:]))
     if argv is None and arguments[0] == "start":
         gc.set_threshold(50_000)  # avoid collections during imports; the node sets its own later
-    if argv is None and arguments[0] == "copy":
-        gc.set_threshold(50_000)  # above the number of objects in a chunk of records, which are freed together
+    if argv is None and arguments[0] in COMMANDS and COMMANDS[arguments[0]][0].startswith("commands."):
+        # A client command's objects are mostly its modules, and chunks of records that are freed together.
+        gc.set_threshold(50_000)
+        atexit.register(gc.freeze)  # or Python searches them all for cycles just before the process ends
     try:
         args = parser(arguments[0]).parse_args(arguments)  # this imports the command, which takes a while
         return _run(args)

@@ -17,7 +17,6 @@ from klamm.client.operation import Backoff, FindLeaders, Incomplete, Operation
 from klamm.client.positions import locate
 from klamm.client.reading import BULK_STEP, Consumed, Reader
 from klamm.client.routing import by_topic, partitions_of, send_to_coordinator
-from klamm.client.topics import await_topics
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.formats.consumer_protocol import ConsumerProtocolAssignment, ConsumerProtocolSubscription
@@ -255,6 +254,8 @@ class Consumer:
 
 def _await_leaders(partitions: Sequence[TopicPartition]) -> Operation[None]:
     """Wait until the assigned partitions are known and have leaders. The group leader's metadata may be newer."""
+    from klamm.client.topics import await_topics  # imported late: only a group needs it
+
     for name, indexes in _indexes_by_topic(partitions).items():
         if (yield from await_topics([name], partitions=max(indexes) + 1)):
             continue

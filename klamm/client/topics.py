@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
 from typing import Any, Final
 
 from klamm.client.configs import TOPIC, TOPIC_SOURCE, alter_configs, describe_configs
@@ -48,32 +47,28 @@ _POLICY: Final = "cleanup.policy"
 _TO_THE_END: Final = -1
 
 
-@dataclass
 class Partition:
     """A partition's replicas. `leader_id` is -1 if there is no leader.
 
     The fields for eligible leader replicas (KIP-966) are None if they are unknown.
     """
 
-    index: int
-    leader_id: int
-    leader_epoch: int
-    replicas: list[int]
-    isr: list[int]
-    offline: list[int]
-    eligible: list[int] | None = None
-    last_known_eligible: list[int] | None = None
+    def __init__(
+        self, index: int, leader_id: int, leader_epoch: int, replicas: list[int], isr: list[int], offline: list[int]
+    ) -> None:
+        self.index, self.leader_id, self.leader_epoch = index, leader_id, leader_epoch
+        self.replicas, self.isr, self.offline = replicas, isr, offline
+        self.eligible: list[int] | None = None
+        self.last_known_eligible: list[int] | None = None
 
 
-@dataclass
 class Topic:
     """A described topic. `config` has the topic-level overrides, and is None until `add_config` fills it in."""
 
-    name: str
-    topic_id: str
-    is_internal: bool
-    partitions: list[Partition] = field(default_factory=list)
-    config: dict[str, str | None] | None = None
+    def __init__(self, name: str, topic_id: str, is_internal: bool, partitions: Iterable[Partition] = ()) -> None:
+        self.name, self.topic_id, self.is_internal = name, topic_id, is_internal
+        self.partitions = list(partitions)
+        self.config: dict[str, str | None] | None = None
 
     @property
     def replication_factor(self) -> int:

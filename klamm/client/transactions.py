@@ -19,7 +19,6 @@ from klamm.client.routing import (
     checked,
     send_to_leaders,
 )
-from klamm.client.topics import list_topics
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnTopic
@@ -179,6 +178,8 @@ def list_open(partitions: Collection[TopicPartition]) -> Operation[set[OpenTrans
 
 def list_states(producer_ids: Collection[int], skipped: Collection[int]) -> Operation[ProducerStates]:
     """Ask the coordinators for the states of some producers' transactions, except for the brokers in `skipped`."""
+    from klamm.client.topics import list_topics  # imported late: a producer does not need it
+
     try:
         (topic,) = yield from list_topics([_STATE_TOPIC])
     except NoSuchPartition:

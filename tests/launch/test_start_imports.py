@@ -135,3 +135,17 @@ def test_late_imports_work_without_a_free_descriptor(tmp_path) -> None:
             print(file=process.stdin, flush=True)
             assert process.stdout.readline()  # all descriptors are in use now
             assert client.ask_newest(request, response).error_code == 0
+
+
+@pytest.mark.parametrize(
+    ("command", "unused"),
+    [
+        ("topics", {"dataclasses", "asyncio", "klamm.client.producing"}),
+        ("produce", {"dataclasses", "asyncio", "klamm.client.topics"}),
+        ("consume", {"dataclasses", "asyncio", "klamm.client.topics", "klamm.record_tools.write_check"}),
+    ],
+)
+def test_a_command_leaves_out_expensive_modules(command, unused):
+    program = f"import sys; from klamm.cli.main import parser; parser({command!r}); print(*sys.modules)"
+    modules = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout.split()
+    assert f"klamm.cli.commands.{command}" in modules and unused.isdisjoint(modules)

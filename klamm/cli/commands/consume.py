@@ -25,9 +25,9 @@ from klamm.cli.commands.parts import (
     now_ms,
     partition_numbers,
     position,
+    separator,
 )
 from klamm.cli.commands.parts import run as run
-from klamm.cli.commands.produce import separator
 from klamm.cli.commands.proto_options import add_proto_arguments, refuse_unused_options
 from klamm.cli.connecting import report, seconds
 from klamm.cli.record_streams import RecordPrinter

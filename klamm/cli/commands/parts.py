@@ -52,6 +52,11 @@ def add_registry_argument(parser: argparse.ArgumentParser, effect: str) -> None:
     parser.add_argument("-r", "--registry", metavar="URL", help=text)
 
 
+def separator(text: str) -> bytes:
+    r"""Parse a separator argument. `\t` stands for a tab, which is hard to type in a shell."""
+    return os.fsencode(not_empty(text).replace("\\t", "\t"))
+
+
 def add_include_argument(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-I", "--proto-path", "--proto_path", action="append", type=not_empty, metavar="FOLDER",

@@ -25,6 +25,7 @@ from klamm.cli.commands.parts import (
     not_empty,
     partition_numbers,
     registry_url,
+    separator,
 )
 from klamm.cli.commands.parts import run as run
 from klamm.cli.commands.proto_options import add_proto_arguments, has_proto_files
@@ -117,11 +118,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     for part in PARTS:
         parser.add_argument(f"--{part}-schema", type=not_empty, metavar="SCHEMA", help=f"the schema of the {part}s")
     add_proto_arguments(parser, "a registered schema's first, or the file's only one")
-
-
-def separator(text: str) -> bytes:
-    r"""Parse a separator argument. `\t` stands for a tab, which is hard to type in a shell."""
-    return os.fsencode(not_empty(text).replace("\\t", "\t"))
 
 
 def _header(text: str) -> tuple[str, bytes]:

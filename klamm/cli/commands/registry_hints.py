@@ -20,13 +20,13 @@ from klamm.client.reading import Consumed
 from klamm.client.registry_lookup import NamedRegistry, last_record, named_registry
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.records import Record
-from klamm.record_tools.write_check.check import TargetRegistry
 from klamm.schemas.record_json import PARTS, apparent_schema_id
 from klamm.schemas.wire_prefix import header_name, naming_header
 
 if TYPE_CHECKING:
     from klamm.cli.commands.registry_client import RegistryClient
     from klamm.http.message import Request, Response
+    from klamm.record_tools.write_check.check import TargetRegistry
 
 _TIMEOUT_S: Final = 0.5
 _SCHEMA_TIMEOUT_S: Final = 2.0
@@ -83,6 +83,8 @@ def hint_for_other_registry(client: Client, named: RegistryClient) -> str:
 
 def brokers_registry(client: Client, args: argparse.Namespace) -> TargetRegistry:
     """Return the registry with which to check schema ids if the user has named none."""
+    from klamm.record_tools.write_check.check import TargetRegistry  # imported late: `consume` does not need it
+
     if _has_chosen(args):
         return TargetRegistry()
     with suppress(*_FAILURES), client.for_lookups(_TIMEOUT_S, retry_s=0) as own:
