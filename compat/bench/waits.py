@@ -1,0 +1,148 @@
+"""`python -m compat.bench.waits OTHER_PYTHON [ROW...]` compares what a developer waits for with another klamm.
+
+OTHER_PYTHON is the interpreter of an environment with the other klamm. The sides take turns, each in new processes, and
+a figure is the median of its turns. The rows are `topic`, `start`, `interrupt` and `commands`. It needs Linux or macOS.
+"""
+
+from __future__ import annotations
+
+import json
+import resource
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from statistics import median
+from tempfile import TemporaryDirectory
+from typing import Final
+
+from compat.harness.ports import free_port
+
+Figures = dict[str, float]
+"""Times in seconds, by name."""
+
+_TURNS: Final = 5
+_INTERRUPTS_S: Final = [0.2 * step for step in range(1, 16)]
+"""When Ctrl-C is pressed: before, during and after a start of three brokers."""
+_COMPILE: Final = "import compileall, klamm; compileall.compile_dir(klamm.__path__[0], quiet=1)"
+_NEW_TOPICS: Final = """
+import json, time
+from klamm.testing import Cluster
+
+with Cluster(brokers=3) as cluster:
+    def first_record(name):
+        began = time.perf_counter()
+        cluster.create_topic(name, replication_factor=3)
+        cluster.produce(name, "tea")
+        return time.perf_counter() - began
+
+    times = [first_record(f"t{number}") for number in range(16)][6:]  # from then on, each broker follows the others
+    cpu_s = time.process_time()
+    time.sleep(3)
+    idle_s = (time.process_time() - cpu_s) / 3
+print(json.dumps({"a new topic and its first record": sum(times) / len(times), "CPU in an idle second": idle_s}))
+"""
+
+
+def _klamm(python: str, *words: str) -> list[str]:
+    # With -I, the other side does not import the klamm in the working directory.
+    return [python, "-I", "-m", "klamm", *words]
+
+
+def _new_topic(python: str) -> Figures:
+    figures: Figures = json.loads(subprocess.check_output([python, "-I", "-c", _NEW_TOPICS]))
+    return figures
+
+
+@contextmanager
+def _started(python: str, folder: str, *options: str) -> Iterator[subprocess.Popen[bytes]]:
+    command = _klamm(python, "start", "--ready-file", "-", *options)
+    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+        try:
+            yield process
+        finally:
+            process.send_signal(signal.SIGINT)
+
+
+def _address_of(process: subprocess.Popen[bytes]) -> str:
+    assert process.stdout is not None
+    return str(json.loads(process.stdout.readline())["bootstrap_servers"])
+
+
+def _first_record_s(python: str, folder: str, port: int) -> float:
+    began = time.perf_counter()
+    with _started(python, folder, "--brokers", "3", "--port", str(port)) as process:
+        command = _klamm(python, "produce", "orders", "-b", _address_of(process))
+        subprocess.run(command, input=b"tea", stdout=subprocess.DEVNULL, check=True)
+        return time.perf_counter() - began
+
+
+def _start(python: str) -> Figures:
+    with TemporaryDirectory() as folder:
+        return {"start --brokers 3, to the first record": _first_record_s(python, folder, 0)}
+
+
+def _interrupt(python: str) -> Figures:
+    stops_s, starts_s = [], []
+    for delay_s in _INTERRUPTS_S:
+        with TemporaryDirectory() as folder:
+            port = free_port()
+            with _started(python, folder, "--brokers", "3", "--port", str(port)):
+                time.sleep(delay_s)
+                began = time.perf_counter()
+            stops_s.append(time.perf_counter() - began)
+            starts_s.append(_first_record_s(python, folder, port))
+    return {
+        "Ctrl-C during that start, slowest": max(stops_s),
+        "Ctrl-C after it": stops_s[-1],
+        "the next start, slowest": max(starts_s),
+        "the next start after a later Ctrl-C": starts_s[-1],
+    }
+
+
+def _cpu_s(command: list[str]) -> float:
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    subprocess.run(command, input=b"tea", stdout=subprocess.DEVNULL, check=True)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+
+
+def _commands(python: str) -> Figures:
+    figures = {}
+    with TemporaryDirectory() as folder, _started(python, folder, "--memory", "--port", "0", "--topic", "t") as process:
+        address = _address_of(process)
+        for words in "topics list", "produce t", "consume t --from-beginning -n 1":
+            command = _klamm(python, *words.split(), "-b", address)
+            figures[f"CPU of {words}"] = median(_cpu_s(command) for _ in range(5))
+    return figures
+
+
+_ROWS: Final[dict[str, tuple[Callable[[str], Figures], int]]] = {
+    "topic": (_new_topic, _TURNS),
+    "start": (_start, 2 * _TURNS),
+    "interrupt": (_interrupt, 1),
+    "commands": (_commands, _TURNS),
+}
+"""Each row's measurement, and its number of turns."""
+
+
+def main() -> None:
+    if len(sys.argv) < 2 or set(sys.argv[2:]) - _ROWS.keys():
+        sys.exit(__doc__)
+    for python in sys.executable, sys.argv[1]:
+        subprocess.run([python, "-I", "-c", _COMPILE], check=True)
+    for row in sys.argv[2:] or _ROWS:
+        measure, turn_count = _ROWS[row]
+        turns = [(measure(sys.executable), measure(sys.argv[1])) for _ in range(turn_count)]
+        for name in turns[0][0]:
+            own_s, other_s = median(own[name] for own, _ in turns), median(other[name] for _, other in turns)
+            print(
+                f"{name}: {1000 * own_s:.0f} ms against {1000 * other_s:.0f} ms; ratio {own_s / other_s:.2f}",
+                flush=True,
+            )
+
+
+if __name__ == "__main__":
+    main()
