@@ -55,6 +55,15 @@ class System(Protocol):
     def sync_directory(self, path: str, /) -> None:
         """Flush a directory's entries to disk, if the file system supports that."""
 
+    def has_full_syncs(self) -> bool:
+        """Return whether a plain fsync leaves the data in the drive's cache, as on macOS."""
+
+    def send_file(self, fd: int, /) -> None:
+        """Flush a file with a plain fsync. See `has_full_syncs`."""
+
+    def send_directory(self, path: str, /) -> None:
+        """Flush a directory's entries with a plain fsync, if the file system supports that."""
+
     def lock_file(self, fd: int, /) -> bool:
         """Take the lock with which Kafka claims a log directory. Returns False if another process holds it."""
 

@@ -71,9 +71,25 @@ def sync_file(fd: int) -> None:
 
 
 def sync_directory(path: str) -> None:
+    _sync_directory(path, sync_file)
+
+
+def has_full_syncs() -> bool:
+    return hasattr(fcntl, "F_FULLFSYNC")
+
+
+def send_file(fd: int) -> None:
+    os.fsync(fd)
+
+
+def send_directory(path: str) -> None:
+    _sync_directory(path, send_file)
+
+
+def _sync_directory(path: str, sync: Callable[[int], None]) -> None:
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        _if_supported(sync_file, fd)  # the shared folders of virtual machines cannot sync a directory
+        _if_supported(sync, fd)  # the shared folders of virtual machines cannot sync a directory
     finally:
         os.close(fd)
 

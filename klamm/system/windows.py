@@ -176,6 +176,14 @@ def sync_directory(path: str) -> None:
     """
 
 
+def has_full_syncs() -> bool:
+    return False
+
+
+send_file = sync_file
+send_directory = sync_directory
+
+
 def lock_file(fd: int) -> bool:
     for _ in range(_LOCK_ATTEMPTS):
         if _try_lock(fd, _LOCK_EXCLUSIVE):

@@ -324,3 +324,36 @@ def test_no_job_survives_a_power_cut() -> None:
     with pytest.raises(PowerCut):
         InlineIo().submit(lambda: disk.write_atomic("/a", b"1"), ends.append)
     assert ends == []
+
+
+def survivors_on_macos(full_sync: str | None, is_ordered: bool) -> set[bytes | None]:
+    """Send a new file, append to it, fully sync the directory `full_sync`, and return what power cuts leave."""
+    contents = set()
+    for seed in range(60):
+        disk = FaultyDisk(seed, is_ordered=is_ordered)
+        disk.imitate_macos(["/other"])
+        for path in ("/here", "/same", "/other"):
+            disk.make_directory(path)
+        disk.fsync_directory("/")
+        file = disk.open("/here/file", create=True)
+        file.pwrite(b"sent", 0)
+        assert disk.drive_cache.send_file(file) == disk.drive_cache.send_directory("/here")
+        file.pwrite(b" later", 4)
+        if full_sync is not None:
+            disk.write_atomic(f"{full_sync}/file", b"")
+        disk.power_cut()
+        contents.add(disk.read("/here/file") if disk.exists("/here/file") else None)
+    return contents
+
+
+@pytest.mark.parametrize("is_ordered", [False, True])
+@pytest.mark.parametrize("full_sync", [None, "/other"])
+def test_a_power_cut_can_lose_what_is_in_the_drive_cache(full_sync: str | None, is_ordered: bool) -> None:
+    assert survivors_on_macos(full_sync, is_ordered) >= {None, b"", b"sent later"}
+
+
+@pytest.mark.parametrize("is_ordered", [False, True])
+def test_a_full_sync_persists_exactly_what_was_sent_to_its_device(is_ordered: bool) -> None:
+    contents = survivors_on_macos("/same", is_ordered)
+    assert b"sent" in contents
+    assert all(content and content.startswith(b"sent") for content in contents)

@@ -28,9 +28,7 @@ from contextlib import nullcontext
 from compat.harness.counts import at_least_one
 from tests.sim.bugs.nodes import INJECTED_BUGS, injected_bug
 from tests.sim.checks.history import Violation
-from tests.sim.machines.cluster import (
-    Layout,
-)
+from tests.sim.machines.cluster import MORE_DATA, Layout
 from tests.sim.mixed.coverage import Coverage
 from tests.sim.mixed.faults import KINDS
 from tests.sim.mixed.world import MixedWorld
@@ -48,6 +46,7 @@ def run(
     is_mixed: bool = False,
     is_traced: bool = False,
     is_busy: bool = False,
+    is_mac: bool = False,
 ) -> World:
     """Run one seed. Raises Violation, with a short history as its note."""
     if is_mixed:
@@ -58,6 +57,9 @@ def run(
     gc.disable()  # when what is collected must not follow from what ran before
     try:
         world = kind(seed, layout, more_settings, is_traced=is_traced, is_busy=is_busy)
+        if is_mac:
+            for machine in world.cluster.machines.values():
+                machine.disk.imitate_macos([MORE_DATA])
         world.run()
         return world
     except Violation as violation:
@@ -109,6 +111,7 @@ def main() -> int:
     )
     parser.add_argument("--snapshots", action="store_true", help="snapshots of the metadata all the time")
     parser.add_argument("--busy", action="store_true", help="disks that neither rename nor remove open files")
+    parser.add_argument("--mac", action="store_true", help="macOS's two kinds of sync, and a device per log directory")
     parser.add_argument("--trace", action="store_true", help="print what happens, and what the nodes log")
     options = parser.parse_args()
     needs_steady = options.plant or options.busy
@@ -146,7 +149,15 @@ def _run_all(options: argparse.Namespace) -> int:
         seeds += 1
         gc.collect()
         try:
-            world = run(seed, layout, settings, is_mixed=is_mixed, is_traced=options.trace, is_busy=options.busy)
+            world = run(
+                seed,
+                layout,
+                settings,
+                is_mixed=is_mixed,
+                is_traced=options.trace,
+                is_busy=options.busy,
+                is_mac=options.mac,
+            )
         except Exception as error:
             failed += 1
             print(f"seed {seed}: {type(error).__name__}: {error}", flush=True)

@@ -87,6 +87,23 @@ class LockedError(OSError):
     """Another thread or process holds the lock."""
 
 
+class DriveCache(Protocol):
+    """The cheaper of macOS's two kinds of sync. Use it through `sync_group.py`.
+
+    A plain fsync only *sends* data to the device's cache, where a power cut can lose any part of it. A *full sync*
+    (`File.fsync`, `Disk.fsync_directory`) also persists everything that was sent to the same device before. Apple's
+    fcntl(2) guarantees that for F_FULLFSYNC.
+    """
+
+    def send_file(self, file: File) -> int:
+        """Send a file's content, and return the number of its device."""
+        ...
+
+    def send_directory(self, path: str) -> int:
+        """Send a directory's entries, and return the number of its device."""
+        ...
+
+
 class Disk(Protocol):
     """A file system. Paths are absolute, and parents must exist unless a method says otherwise."""
 
@@ -96,6 +113,11 @@ class Disk(Protocol):
 
         If it is, no call waits for a device, so threads for writes and syncs would only add overhead.
         """
+        ...
+
+    @property
+    def drive_cache(self) -> DriveCache | None:
+        """The drive's cache, or None if the disk has only one kind of sync."""
         ...
 
     def open(self, path: str, *, create: bool = False) -> File:
@@ -286,6 +308,17 @@ class _RealLock:
             self._held.discard(self._path)
 
 
+class _RealDriveCache:
+    def send_file(self, file: File) -> int:
+        assert isinstance(file, RealFile)
+        SYSTEM.send_file(file._fd)
+        return os.fstat(file._fd).st_dev
+
+    def send_directory(self, path: str) -> int:
+        DESCRIPTORS.use(lambda: SYSTEM.send_directory(path))
+        return os.stat(path).st_dev
+
+
 class RealDisk:
     """A `Disk` backed by the operating system's files."""
 
@@ -293,6 +326,10 @@ class RealDisk:
     _locked: set[str] = set()
 
     is_memory = False
+
+    @property
+    def drive_cache(self) -> DriveCache | None:
+        return _RealDriveCache() if SYSTEM.has_full_syncs() else None
 
     def open(self, path: str, *, create: bool = False) -> RealFile:
         return RealFile(path, DESCRIPTORS.open(path, os.O_RDWR | (os.O_CREAT if create else 0)))

@@ -10,11 +10,11 @@ import errno
 import os
 import threading
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from typing import Final
 
-from klamm.log.disk.disk import Buffer, File, Lock, LockedError
+from klamm.log.disk.disk import Buffer, DriveCache, File, Lock, LockedError
 from klamm.log.disk.disk_faults import DiskFaults, Operation, os_error
 from klamm.log.disk.unsynced import DirectoryNode, DirectoryTree, FileNode, Node
 from klamm.runtime.entropy import SeededEntropy
@@ -53,6 +53,8 @@ class FaultyDisk(DiskFaults):
         self.ignores_case = False
         self.has_mappings = True
         self.syncs_directories = True
+        self._cache: _FaultyDriveCache | None = None
+        self._mount_points: Sequence[str] = ()
         self._open: list[FaultyFile] = []
         self._mappings: list[weakref.ref[_Mapping]] = []
         self._entropy = SeededEntropy(seed)
@@ -60,6 +62,22 @@ class FaultyDisk(DiskFaults):
         self._locked: set[str] = set()
         self._life = 0
         self._mutex = threading.RLock()
+
+    def imitate_macos(self, mount_points: Sequence[str] = ()) -> None:
+        """Give the disk macOS's two kinds of sync (see `DriveCache`).
+
+        Each directory that is later created at a path in `mount_points` is on a device of its own.
+        """
+        self._cache = _FaultyDriveCache(self)
+        self._mount_points = mount_points
+
+    @property
+    def drive_cache(self) -> DriveCache | None:
+        return self._cache
+
+    def _flush_cache(self, device: int) -> None:
+        if self._cache is not None:
+            self._cache.flush(device)
 
     # -- data loss --
 
@@ -166,7 +184,7 @@ class FaultyDisk(DiskFaults):
             if node is None and create:
                 self.enter("create", path)
                 directory, name = self._place(path)
-                fresh = FileNode()
+                fresh = FileNode(directory.device)
                 self._names.change((directory, name, fresh))
                 return FaultyFile(self, path, fresh)
             if isinstance(node, FileNode) and node.is_protected:
@@ -213,7 +231,8 @@ class FaultyDisk(DiskFaults):
                 parent, prefix = self._directory(prefix), f"{prefix}/{name}"
                 if self._node(prefix) is None:
                     self.enter("make_directory", prefix)
-                    self._names.change((parent, name, DirectoryNode()))
+                    device = self._mount_points.index(prefix) + 1 if prefix in self._mount_points else parent.device
+                    self._names.change((parent, name, DirectoryNode(device)))
             self._directory(path)
 
     def read(self, path: str) -> bytes:
@@ -278,10 +297,12 @@ class FaultyDisk(DiskFaults):
         with self._mutex:
             self.enter("fsync_directory", path)
             directory = self._directory(path)
+            if self.syncs_directories:
+                self._flush_cache(directory.device)
         self.wait()
         with self._mutex:
             if self.syncs_directories:
-                self._names.sync_directory(directory)
+                self._names.sync(directory)
 
     def lock(self, path: str) -> Lock:
         with self._mutex:
@@ -378,6 +399,8 @@ class FaultyFile:
         with disk._mutex:
             self._begin("fsync")
             fault = disk.fault("fsync", self.path)
+            if fault is None:
+                disk._flush_cache(self.node.device)
             seen = len(self.node.changes)
         disk.wait()
         with disk._mutex:
@@ -388,7 +411,7 @@ class FaultyFile:
                 raise os_error(fault.error, self.path)
             # The sync does not cover writes that other threads made while it ran.
             self.node.sync(seen)
-            disk._names.sync_file(self.node)
+            disk._names.sync(self.node)
 
     def view(self) -> memoryview:
         with self._disk._mutex:
@@ -408,6 +431,42 @@ class FaultyFile:
         with self._disk._mutex:
             if self in self._disk._open:
                 self._disk._open.remove(self)
+
+
+class _FaultyDriveCache:
+    """The caches of a `FaultyDisk`'s devices. Sending counts as the operation `fsync` or `fsync_directory`."""
+
+    def __init__(self, disk: FaultyDisk) -> None:
+        self._disk = disk
+        self._files: dict[int, list[FileNode]] = {}
+        """The files that have changes in a cache, by device."""
+
+    def send_file(self, file: File) -> int:
+        assert isinstance(file, FaultyFile)
+        disk = self._disk
+        with disk._mutex:
+            node = file._begin("fsync")
+            if (fault := disk.fault("fsync", file.path)) is not None:
+                node.fail_sync(disk._entropy, disk.sector_bytes)
+                raise os_error(fault.error, file.path)
+            node.sent = len(node.changes)
+            self._files.setdefault(node.device, []).append(node)
+            disk._names.send(node)
+            return node.device
+
+    def send_directory(self, path: str) -> int:
+        disk = self._disk
+        with disk._mutex:
+            disk.enter("fsync_directory", path)
+            directory = disk._directory(path)
+            if disk.syncs_directories:
+                disk._names.send(directory)
+            return directory.device
+
+    def flush(self, device: int) -> None:
+        for node in self._files.pop(device, ()):
+            node.sync(node.sent)
+        self._disk._names.flush_cache(device)
 
 
 class _Mapping(bytearray):

@@ -114,6 +114,7 @@ class MemoryDisk:
     """A `Disk` that keeps its files and directories in two dicts, by path."""
 
     is_memory = True
+    drive_cache = None
 
     def __init__(self, clock: Clock | None = None) -> None:
         """Create an empty disk. `clock` provides the modification times, and defaults to the system time."""

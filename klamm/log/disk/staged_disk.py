@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 from klamm.log.disk.disk import remove_unless_busy
 
 if TYPE_CHECKING:
-    from klamm.log.disk.disk import Buffer, Disk, File, Lock
+    from klamm.log.disk.disk import Buffer, Disk, DriveCache, File, Lock
 
 
 class _Content:
@@ -146,6 +146,10 @@ class StagedDisk:
         self._changes: list[tuple[str, Callable[[], object]]] = []
         self._new_directories: list[str] = []
         """The directories that were created, each after its parent."""
+
+    @property
+    def drive_cache(self) -> DriveCache | None:
+        return self.disk.drive_cache if self.is_committed else None
 
     # -- the decision --
 

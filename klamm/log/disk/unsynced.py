@@ -2,6 +2,8 @@
 
 A file stores the content that it had at its last sync, and a list of all later changes. A directory stores its synced
 names, and the file system has one list of unsynced name changes. All randomness comes from the `entropy` arguments.
+
+A change that was only sent to a drive's cache (see `disk.DriveCache`) stays unsynced until that cache is flushed.
 """
 
 from __future__ import annotations
@@ -19,15 +21,18 @@ Change: TypeAlias = tuple[int, bytes | None]
 class FileNode:
     """The bytes of one file."""
 
-    __slots__ = ("changes", "data", "frozen", "is_diverged", "is_protected", "modified_ms", "synced")
+    __slots__ = ("changes", "data", "device", "frozen", "is_diverged", "is_protected", "modified_ms", "sent", "synced")
 
-    def __init__(self) -> None:
+    def __init__(self, device: int = 0) -> None:
+        self.device = device
         self.data = bytearray()
         """The content that reads return. It corresponds to the page cache."""
         self.synced = b""
         """The content on the disk after the last sync."""
         self.changes: list[Change] = []
         """The changes since the last sync, oldest first."""
+        self.sent = 0
+        """How many of these changes are in the drive's cache."""
         self.is_diverged = False
         """Whether the cached content has changes that will never reach the disk, because a sync has failed."""
         self.is_protected = False
@@ -57,6 +62,7 @@ class FileNode:
             is_all = count == len(self.changes) and not self.is_diverged
             self.synced = bytes(self.data) if is_all else replayed(self.synced, self.changes[:count])
             del self.changes[:count]
+            self.sent = max(0, self.sent - count)
 
     def fail_sync(self, entropy: Entropy, sector_bytes: int) -> None:
         """Simulate a failed fsync: only some changes reach the disk, but all are marked as written.
@@ -65,6 +71,7 @@ class FileNode:
         """
         self.synced = self.after_cut(entropy, sector_bytes, is_ordered=False)
         self.changes.clear()
+        self.sent = 0
         self.is_diverged = True
 
     def settle(self, image: bytes) -> None:
@@ -72,6 +79,7 @@ class FileNode:
         self.data = bytearray(image)
         self.synced = image
         self.changes.clear()
+        self.sent = 0
         self.is_diverged = False
         self.frozen = None
 
@@ -158,9 +166,10 @@ class DirectoryNode:
     to disk.
     """
 
-    __slots__ = ("names", "synced")
+    __slots__ = ("device", "names", "synced")
 
-    def __init__(self) -> None:
+    def __init__(self, device: int = 0) -> None:
+        self.device = device
         self.names: dict[str, Node] = {}
         self.synced: dict[str, Node] = {}
 
@@ -183,50 +192,67 @@ class DirectoryTree:
     If `is_ordered` is true, name changes are journaled, as on XFS and ext4: a change is on the disk only if all earlier
     changes are, and syncing a file also syncs its name. Otherwise, only the POSIX guarantees hold: a name is saved only
     by syncing its directory, and changes to different names may reach the disk in any order.
+
+    Each device has its own journal.
     """
 
     def __init__(self, *, is_ordered: bool) -> None:
         self.root = DirectoryNode()
         self.is_ordered = is_ordered
         self.pending: list[Step] = []
+        self._sent: dict[int, Step] = {}
+        """The steps that were sent to a drive's cache, by `id`."""
 
     def change(self, *entries: Entry) -> None:
         _apply_to_names(entries)
         self.pending.append(entries)
 
-    def sync_directory(self, directory: DirectoryNode) -> None:
-        self._sync(lambda step: any(changed is directory for changed, _, _ in step))
+    def sync(self, node: Node) -> None:
+        """Persist the name changes that a sync of this file or directory covers."""
+        self._persist(self._covered_by(node))
 
-    def sync_file(self, node: FileNode) -> None:
-        """Sync the name changes that an fsync of this file also makes durable.
+    def send(self, node: Node) -> None:
+        """Put the name changes that a sync of this file or directory covers into the drive's cache."""
+        self._sent.update((id(step), step) for step in self._covered_by(node))
 
-        There are such changes only if the file system has a journal, that is, if `is_ordered` is true.
-        """
-        if self.is_ordered and self.pending:
-            self._sync(lambda step: any(named is node for _, _, named in step))
+    def flush_cache(self, device: int) -> None:
+        """Persist the name changes in a device's cache."""
+        self._persist([step for step in self.pending if id(step) in self._sent and _device(step) == device])
+        self._sent = {key: step for key, step in self._sent.items() if _device(step) != device}
 
-    def _sync(self, is_synced: Callable[[Step], bool]) -> None:
+    def _covered_by(self, node: Node) -> list[Step]:
+        if isinstance(node, DirectoryNode):
+            return self._with_earlier(node.device, lambda step: any(changed is node for changed, _, _ in step))
+        if self.is_ordered:  # only a journal syncs a file's name with the file
+            return self._with_earlier(node.device, lambda step: any(named is node for _, _, named in step))
+        return []
+
+    def _with_earlier(self, device: int, is_synced: Callable[[Step], bool]) -> list[Step]:
+        """Return the device's pending steps that are synced, and those that must reach the disk before them."""
         keys: set[tuple[int, str]] = set()
-        kept: list[Step] = []
-        done: list[Step] = []
-        is_reached = False
+        steps: list[Step] = []
         for step in reversed(self.pending):
+            if _device(step) != device:
+                continue
             touched = {(id(directory), name) for directory, name, _ in step}
-            is_reached = is_reached or is_synced(step)
-            if (self.is_ordered and is_reached) or is_synced(step) or touched & keys:
+            if (self.is_ordered and steps) or is_synced(step) or touched & keys:
                 keys |= touched
-                done.append(step)
-            else:
-                kept.append(step)
-        self.pending = kept[::-1]
-        for step in reversed(done):
+                steps.append(step)
+        return steps[::-1]
+
+    def _persist(self, steps: list[Step]) -> None:
+        done = set(map(id, steps))
+        self.pending = [step for step in self.pending if id(step) not in done]
+        for step in steps:
             _apply_to_disk(step)
 
     def settle(self, entropy: Entropy) -> None:
         """Simulate a power cut: persist a random part of the pending name changes, and drop the rest."""
-        pending, self.pending = self.pending, []
-        for step in _first_ones(pending, entropy) if self.is_ordered else _any_ones(pending, entropy):
-            _apply_to_disk(step)
+        for device in sorted({self.root.device, *map(_device, self.pending)}):
+            pending = [step for step in self.pending if _device(step) == device]
+            for step in _first_ones(pending, entropy) if self.is_ordered else _any_ones(pending, entropy):
+                _apply_to_disk(step)
+        self.pending, self._sent = [], {}
         _settle(self.root)
 
     def files(self) -> list[FileNode]:
@@ -240,6 +266,11 @@ class DirectoryTree:
             else:
                 files[id(node)] = node
         return list(files.values())
+
+
+def _device(step: Step) -> int:
+    directory, _, _ = step[0]
+    return directory.device
 
 
 def _apply_to_names(step: Step) -> None:

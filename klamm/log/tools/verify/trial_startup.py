@@ -66,6 +66,7 @@ class _TrialDisk:
     """Reads the files of one directory, and keeps all changes in memory. A rename fails with EROFS."""
 
     is_memory = False
+    drive_cache = None
 
     def __init__(self) -> None:
         self._real = ReadOnlyDisk()
