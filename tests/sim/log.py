@@ -15,7 +15,7 @@ from collections import Counter
 from contextlib import nullcontext
 
 from compat.harness.counts import at_least_one
-from tests.sim.bugs.log import INJECTED_BUGS
+from tests.sim.bugs.log import INJECTED_BUGS, MAC_BUGS
 from tests.sim.checks.log_ledger import Violation
 from tests.sim.machines.callbacks import raising_callbacks
 from tests.sim.models.log import World
@@ -76,17 +76,18 @@ def count_failures(seeds: range, is_busy: bool = False, is_mac: bool = False) ->
 
 
 def main() -> int:
+    bugs = INJECTED_BUGS | MAC_BUGS
     parser = argparse.ArgumentParser(prog="python -m tests.sim.log", description=__doc__)
     parser.add_argument("--rounds", type=at_least_one, default=1000)
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--count", action="store_true", help="continue after a failure, and count the failing seeds")
     parser.add_argument("--busy", action="store_true", help="on a disk that neither renames nor removes open files")
     parser.add_argument("--mac", action="store_true", help="with macOS's two kinds of sync, on several devices")
-    parser.add_argument("--plant", choices=sorted(INJECTED_BUGS), help="break the log on purpose: it must be found out")
+    parser.add_argument("--plant", choices=sorted(bugs), help="break the log on purpose: it must be found out")
     options = parser.parse_args()
     logging.disable(logging.CRITICAL)
     began = time.monotonic()
-    with INJECTED_BUGS[options.plant]() if options.plant else nullcontext():
+    with bugs[options.plant]() if options.plant else nullcontext():
         if options.count:
             seeds = range(options.seed, options.seed + math.ceil(options.rounds / LIVES_PER_SEED))
             failed_count = count_failures(seeds, options.busy, options.mac)

@@ -25,6 +25,7 @@ from klamm.log.cleaner.throttle import CHECK_INTERVAL_MS, Throttle
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import is_busy
 from klamm.log.disk.log_dir import RETRY_MS
+from klamm.log.disk.sync_group import sync_together
 from klamm.log.log_config import INT64_MAX
 from klamm.log.partition import swap
 from klamm.runtime.io_thread import InlineIo
@@ -389,7 +390,8 @@ class LogCleaner:
         self.in_progress[key] = log
         for segment in segments:
             if (writes := segment.index_writes()) is not None:
-                log.jobs.submit(writes, _nothing)  # a later write would hit the files of the cleaned segment
+                # A later write would hit the files of the cleaned segment.
+                log.jobs.submit(partial(sync_together, log.log_dir.disk, writes), _nothing)
 
         running = weakref.proxy(cleaning)  # it holds the run, which holds `spend`
 

@@ -26,6 +26,7 @@ from klamm.log.dirs.scan import REFILLING, AssignedDirectory, DirectoryScan, che
 from klamm.log.disk import checkpoint
 from klamm.log.disk.checkpoint import METADATA_TOPIC
 from klamm.log.disk.log_dir import UNKNOWN_BROKER_EPOCH, FileInUse, LogDir, LogDirError, TryLater
+from klamm.log.disk.sync_group import SyncGroup
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
 from klamm.log.partition.partition_metadata import InconsistentTopicId
@@ -769,7 +770,7 @@ class LogDirs(Directories):
             directory.on_failure = None  # nothing reacts to failures now, and threads close the logs
             try:
                 self._deleted.rename_now(directory)
-                self._close_logs(self._all_logs(directory).values())
+                self._close_logs(directory)
                 if directory.failure is not None:
                     continue
                 if self._is_loaded:
@@ -785,18 +786,20 @@ class LogDirs(Directories):
             finally:
                 directory.release()
 
-    def _close_logs(self, logs: Iterable[PartitionLog]) -> None:
+    def _close_logs(self, directory: LogDir) -> None:
         """Close logs in parallel, because most of the time is spent waiting for syncs. Raises KafkaError or OSError."""
+        syncs = SyncGroup(directory.disk)
         closings = []
-        for log in list(logs):
+        for log in list(self._all_logs(directory).values()):
             closing: Reply[None] = Reply()
             closings.append(closing)
             if log.jobs.waiting is None and not log.truncation.cuts:
-                self.flusher.submit(log.close, closing.resolve, lane=log.directory)
+                self.flusher.submit(partial(log.close, syncs), closing.resolve, lane=log.directory)
             else:  # the next startup recovers the log
                 log.close_files()
                 closing.resolve(FileInUse(errors.KAFKA_STORAGE_ERROR, f"a file of {log.directory} is in use"))
         self.flusher.close()
+        syncs.finish()  # also if one log has failed, so that the records of the others are durable
         for closing in closings:
             closing.result()
 

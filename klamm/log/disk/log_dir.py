@@ -22,6 +22,7 @@ from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import LockedError, is_busy
 from klamm.log.disk.log_ages import LogAges
 from klamm.log.disk.staged_disk import StagedDisk, missing_directories
+from klamm.log.disk.sync_group import SharedWrites
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.reply import Reply
 from klamm.system.descriptors import is_out_of_descriptors
@@ -85,6 +86,7 @@ class LogDir:
         self.ignores_case = False
         """Whether the file system is case-insensitive, as by default on macOS and Windows."""
         self.checkpoints = DirCheckpoints(self)
+        self.topic_id_writes = SharedWrites()
         self.failure: OSError | None = None
         """The error that took the directory offline; None while it is online."""
         self.on_failure: Callable[[LogDir], None] | None = None

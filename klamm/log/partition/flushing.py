@@ -15,7 +15,7 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from klamm.log.disk.disk import Disk
+    from klamm.log.disk.sync_group import SyncGroup
     from klamm.log.segment.segments import Segments
 
 
@@ -34,7 +34,6 @@ class FlushState:
 
     __slots__ = (
         "_directory",
-        "_disk",
         "_root",
         "_sealing",
         "has_new_files",
@@ -46,11 +45,9 @@ class FlushState:
         "waiters",
     )
 
-    def __init__(
-        self, disk: Disk, directory: str, root: str, synced_offset: int, now_ms: int, *, has_new_files: bool
-    ) -> None:
+    def __init__(self, directory: str, root: str, synced_offset: int, now_ms: int, *, has_new_files: bool) -> None:
         """Start tracking a log. `directory` is the partition's directory, and `root` is its log directory."""
-        self._disk, self._directory, self._root = disk, directory, root
+        self._directory, self._root = directory, root
         self.synced_offset = synced_offset
         """The offset below which all records are synced."""
         self.required_offset = 0
@@ -90,12 +87,12 @@ class FlushState:
         self.waiters.append(FlushWaiter(end_offset, reply))
         return reply
 
-    def job(self, all_segments: Segments, target: int, epochs: bytes | None) -> Callable[[], None]:
+    def job(self, all_segments: Segments, target: int, epochs: bytes | None) -> Callable[[SyncGroup], None]:
         """Return a job for the flusher thread that syncs all records below `target`.
 
         If `epochs` is given, the job also writes it to the leader epoch checkpoint file.
         """
-        disk, directory, root = self._disk, self._directory, self._root
+        directory, root = self._directory, self._root
         segments = [s for s in all_segments.from_offset(self.synced_offset) if s.base_offset <= target]
         paths = [segment.path for segment in segments]
         for segment in segments:
@@ -107,16 +104,16 @@ class FlushState:
         has_new_files = self.has_new_files or bool(indexes)
         self.has_new_files = not all_segments.last.has_file
 
-        def work() -> None:
+        def work(syncs: SyncGroup) -> None:
             for path in paths:
-                sync_file(disk, path)
+                syncs.sync_path(path)
             for write in indexes:
-                write()
+                write(syncs)
             if has_new_files:
-                disk.fsync_directory(directory)
-                disk.fsync_directory(root)
+                syncs.sync_directory(directory)
+                syncs.sync_directory(root)
             if epochs is not None:
-                disk.write_atomic(f"{directory}/{epoch_checkpoint.FILE}", epochs)
+                syncs.write_atomic(f"{directory}/{epoch_checkpoint.FILE}", epochs)
 
         return work
 
@@ -155,18 +152,3 @@ class FlushState:
         self.waiters = [FlushWaiter(min(offset, end_offset), reply) for offset, reply in self.waiters]
         self.unsynced_names = [offset for offset in self.unsynced_names if offset < end_offset]
         self.has_new_files = True  # removed snapshots must not reappear once the log has other records
-
-
-def sync_file(disk: Disk, path: str) -> None:
-    """Sync a file through a new descriptor, because the log may close its own at any time.
-
-    A segment that has been deleted needs no sync.
-    """
-    try:
-        file = disk.open(path)
-    except FileNotFoundError:
-        return
-    try:
-        file.fsync()
-    finally:
-        file.close()

@@ -23,8 +23,9 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import read_header
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import is_busy
+from klamm.log.disk.sync_group import SyncGroup, sync_together
 from klamm.log.partition import partition_metadata, validation
-from klamm.log.partition.flushing import FlushState, sync_file
+from klamm.log.partition.flushing import FlushState
 from klamm.log.partition.jobs import LogJobs
 from klamm.log.partition.log_reader import EMPTY, FetchData, LogReader
 from klamm.log.partition.partition_metadata import InconsistentTopicId
@@ -176,7 +177,7 @@ class PartitionLog:
         self.reader = LogReader(segments)
         self.jobs = LogJobs(log_dir, directory)
         self.flushing = FlushState(
-            log_dir.disk, directory, log_dir.path, recovery_point, log_dir.clock.time_ms(), has_new_files=has_new_files
+            directory, log_dir.path, recovery_point, log_dir.clock.time_ms(), has_new_files=has_new_files
         )
         self._snapshot_offset = snapshot_offset
         """The offset of the newest producer snapshot, or -1 if it is unknown."""
@@ -200,7 +201,7 @@ class PartitionLog:
             raise InconsistentTopicId(self.directory, "belongs to a topic with another id")
         self.topic_id = topic_id
         disk, path = self.log_dir.disk, f"{self.directory}/{partition_metadata.FILE}"
-        self.jobs.submit_until_done(lambda: partition_metadata.write_topic_id(disk, path, topic_id))
+        self.jobs.submit_until_done(self.log_dir.topic_id_writes.job(disk, path, partition_metadata.encode(topic_id)))
 
     @property
     def is_offline(self) -> bool:
@@ -769,13 +770,13 @@ class PartitionLog:
     def _sealing_job(self, sealed: LogSegment, is_trimmed: bool) -> Callable[[], None]:
         disk, path, writes = self.log_dir.disk, sealed.path, sealed.index_writes()
 
-        def work() -> None:
+        def work(syncs: SyncGroup) -> None:
             if is_trimmed:
-                sync_file(disk, path)
+                syncs.sync_path(path)
             if writes is not None:
-                writes()
+                writes(syncs)
 
-        return work
+        return partial(sync_together, disk, work)
 
     def take_snapshot(self, offset: int) -> None:
         """Write a producer snapshot on the flusher thread. `offset` is the offset of the next batch.
@@ -1112,10 +1113,10 @@ class PartitionLog:
         if target <= flushing.synced_offset and flushing.waiters[0].end_offset > target:
             return  # nothing new is written yet; `_written` calls this again
         flushing.is_running = True
-        work = self._flush_job(target)
+        work = partial(sync_together, self.log_dir.disk, self._flush_job(target))
         self.jobs.submit(work, partial(self._flushed, work, target))
 
-    def _flush_job(self, target: int) -> Callable[[], None]:
+    def _flush_job(self, target: int) -> Callable[[SyncGroup], None]:
         # A pending truncation may overwrite the file with its older epochs, so keep the epochs marked dirty.
         epochs = self.epochs.encode() if self.truncation.cuts else self.epochs.unwritten()
         return self.flushing.job(self.segments, target, epochs)
@@ -1139,8 +1140,11 @@ class PartitionLog:
         flushing.resolve_waiters(error, target)
         self._start_flush()
 
-    def close(self) -> None:
-        """Write and sync all files, on this thread. No write may be pending. Raises KafkaError: KAFKA_STORAGE_ERROR."""
+    def close(self, syncs: SyncGroup | None = None) -> None:
+        """Write and sync all files, on this thread. No write may be pending. Raises KafkaError: KAFKA_STORAGE_ERROR.
+
+        If several logs share the group `syncs`, their files are durable only after the caller has finished it.
+        """
         if self.log_dir.failure is not None:
             self.segments.close()
             return
@@ -1149,11 +1153,14 @@ class PartitionLog:
         if self.has_pending_writes:
             self.log_dir.writer.drain()  # appends that waited for a truncation
         try:
-            self._sync_and_close()
+            if syncs is None:
+                sync_together(self.log_dir.disk, self._sync_and_close)
+            else:
+                self._sync_and_close(syncs)
         except OSError as error:
             raise self.log_dir.fail(error) from error
 
-    def _sync_and_close(self) -> None:
+    def _sync_and_close(self, syncs: SyncGroup) -> None:
         flushing, active, end_offset = self.flushing, self.active_segment, self.log_end_offset
         is_trimmed = active.is_preallocated
         active.seal()
@@ -1161,18 +1168,18 @@ class PartitionLog:
         is_synced = flushing.synced_offset == end_offset and not is_trimmed
         needs_sync = not is_synced or flushing.has_new_files or self.epochs.dirty
         if needs_sync and not is_empty:
-            self._flush_job(end_offset)()
+            self._flush_job(end_offset)(syncs)
         for segment in self.segments:
             # An empty segment file needs its indexes too: after a clean shutdown, Kafka logs an error without them.
             if (segment.size or segment is active) and (writes := segment.index_writes()) is not None:
-                writes()
+                writes(syncs)
                 flushing.has_new_files = True
             segment.close()
         if self._snapshot_offset != end_offset:
             snapshot = producer_snapshot.encode(self.producers.producers.values())
-            self.log_dir.disk.write_atomic(self._snapshot_path(end_offset), snapshot)
+            syncs.write_atomic(self._snapshot_path(end_offset), snapshot)
         elif flushing.has_new_files and not is_empty:
-            self.log_dir.disk.fsync_directory(self.directory)
+            syncs.sync_directory(self.directory)
         flushing.synced_offset = end_offset
 
     def close_files(self) -> None:

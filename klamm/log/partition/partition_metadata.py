@@ -40,6 +40,10 @@ def read_topic_id(disk: Disk, path: str) -> bytes | None:
     return topic_id
 
 
+def encode(topic_id: bytes) -> bytes:
+    return f"version: 0\ntopic_id: {uuid_text(topic_id)}".encode()
+
+
 def write_topic_id(disk: Disk, path: str, topic_id: bytes) -> None:
     """Replace the file atomically."""
-    disk.write_atomic(path, f"version: 0\ntopic_id: {uuid_text(topic_id)}".encode())
+    disk.write_atomic(path, encode(topic_id))

@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import remove_unless_busy
+from klamm.log.disk.sync_group import SyncGroup
 from klamm.log.partition import epoch_checkpoint, partition_metadata
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
-from klamm.log.partition.flushing import sync_file
 from klamm.log.partition.partition_log import GAP_OFFSETS_MAX, PartitionLog
 from klamm.log.partition.swap import finish_swaps
 from klamm.log.producers.producer_replay import ProducerSnapshots, check_txn_index, load_producers
@@ -134,11 +134,12 @@ def sync_records(log: PartitionLog) -> None:
 
     `synced_offset` does not move, because it also covers the indexes and leader epochs.
     """
-    disk = log.log_dir.disk
+    syncs = SyncGroup(log.log_dir.disk)
     for segment in log.segments.from_offset(log.synced_offset):
-        sync_file(disk, segment.path)
-    disk.fsync_directory(log.directory)
-    disk.fsync_directory(log.log_dir.path)
+        syncs.sync_path(segment.path)
+    syncs.sync_directory(log.directory)
+    syncs.sync_directory(log.log_dir.path)
+    syncs.finish()
 
 
 class _LoadedLog(NamedTuple):

@@ -8,9 +8,11 @@ clean shutdown moves an existing resume point to the end. A truncation removes t
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.log.disk import checkpoint
+from klamm.log.disk.sync_group import SyncGroup, sync_together
 from klamm.log.producers import producer_snapshot
 from klamm.log.producers.producer_replay import ProducerSnapshots, matches_batches
 from klamm.log.segment.indexes import CorruptIndex
@@ -42,11 +44,11 @@ def write_resume_point(log: PartitionLog, is_served: Callable[[], bool]) -> Work
     log.active_segment.txn_index.create()  # so that recovery can tell an empty index from a deleted one
     write_indexes = log.active_segment.index_copies()
 
-    def write() -> None:
-        write_indexes()
-        disk.write_atomic(path, producer_snapshot.encode(entries))
+    def write(syncs: SyncGroup) -> None:
+        write_indexes(syncs)
+        syncs.write_atomic(path, producer_snapshot.encode(entries))
 
-    yield _submit(log, write)
+    yield _submit(log, partial(sync_together, disk, write))
     if not is_served():
         return
     yield log.flush()

@@ -26,6 +26,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
+    from klamm.log.disk.sync_group import SyncGroup
     from klamm.log.log_config import LogConfig
 
 _logger = logging.getLogger(__name__)
@@ -412,7 +413,7 @@ class LogSegment(SegmentFile):
             self.rolling_timestamp = read_header(self.peek(0, HEADER.size)).max_timestamp
         return self.rolling_timestamp
 
-    def index_writes(self) -> Callable[[], None] | None:
+    def index_writes(self) -> Callable[[SyncGroup], None] | None:
         """Return a job that writes and syncs the index files on any thread, or None if they are up to date."""
         if not self.has_file:
             return None
@@ -423,7 +424,7 @@ class LogSegment(SegmentFile):
             jobs.append((self._stem + TIME_INDEX_SUFFIX, *rows))
         return partial(_write_indexes, self._disk, self.path, jobs) if jobs else None
 
-    def index_copies(self) -> Callable[[], None]:
+    def index_copies(self) -> Callable[[SyncGroup], None]:
         """Return a job that writes and syncs both indexes in full. Unlike `index_writes`, it needs no retry."""
         jobs = [
             (self._stem + OFFSET_INDEX_SUFFIX, 0, self.offset_index.encode()),
@@ -484,7 +485,7 @@ class LogSegment(SegmentFile):
             self.rolling_timestamp = None
 
 
-def _write_indexes(disk: Disk, segment_path: str, jobs: list[tuple[str, int, bytes]]) -> None:
+def _write_indexes(disk: Disk, segment_path: str, jobs: list[tuple[str, int, bytes]], syncs: SyncGroup) -> None:
     """Write the (path, position, data) in `jobs` to the index files, and sync them. Safe on any thread."""
     for path, position, data in jobs:
         file = disk.open(path, create=True)
@@ -492,7 +493,7 @@ def _write_indexes(disk: Disk, segment_path: str, jobs: list[tuple[str, int, byt
             if data or file.size():
                 file.pwrite(data, position)
                 file.truncate(position + len(data))
-                file.fsync()
+                syncs.sync_file(file)
         finally:
             file.close()
         if not disk.exists(segment_path):

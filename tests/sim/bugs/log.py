@@ -7,7 +7,8 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
 from klamm.log.disk.faulty_disk import FaultyDisk, FaultyFile
-from klamm.log.partition import flushing, segment_recovery
+from klamm.log.disk.sync_group import SyncGroup
+from klamm.log.partition import segment_recovery
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.partition.truncation import FileCut, Truncation
@@ -27,7 +28,7 @@ def _patched(target: Any, name: str, value: Any) -> Iterator[None]:
 
 def skip_the_fsync() -> AbstractContextManager[None]:
     """A flush tells that it is done and has synced no segment."""
-    return _patched(flushing, "sync_file", lambda disk, path: None)
+    return _patched(SyncGroup, "sync_path", lambda self, path: None)
 
 
 def no_directory_fsync() -> AbstractContextManager[None]:
@@ -143,6 +144,54 @@ def segments_begin_where_the_log_ends() -> AbstractContextManager[None]:
     roll = PartitionLog.roll
     return _patched(PartitionLog, "roll", lambda log, first_offset=0: roll(log))
 
+
+def _skipping_full_sync(is_skipped: Callable[[SyncGroup, bool], bool]) -> AbstractContextManager[None]:
+    """Leave out a group's full syncs if `is_skipped(the group, whether they precede its renames)`."""
+    persist, finish = SyncGroup._persist, SyncGroup.finish
+
+    def faulty_finish(group: SyncGroup) -> None:
+        stages = iter((True, False))
+        with _patched(SyncGroup, "_persist", lambda _: is_skipped(group, next(stages)) or persist(group)):
+            finish(group)
+
+    return _patched(SyncGroup, "finish", faulty_finish)
+
+
+def skip_the_last_full_sync() -> AbstractContextManager[None]:
+    """A group ends with data or names in the drive's cache."""
+    return _skipping_full_sync(lambda group, is_first: not (is_first and group._replaced))
+
+
+def skip_the_full_sync_after_renames() -> AbstractContextManager[None]:
+    """The new names of a group's replaced files stay in the drive's cache."""
+    return _skipping_full_sync(lambda _, is_first: not is_first)
+
+
+def rename_before_the_full_sync() -> AbstractContextManager[None]:
+    """A replaced file can get its name before its content is durable."""
+    return _skipping_full_sync(lambda _, is_first: is_first)
+
+
+def one_full_sync_for_all_devices() -> AbstractContextManager[None]:
+    """A group takes all its files to be on one device."""
+    persist = SyncGroup._persist
+
+    def persist_first(group: SyncGroup) -> None:
+        first = min([*group._files, *group._directories], default=None)
+        group._files = {device: paths for device, paths in group._files.items() if device == first}
+        group._directories = {device: path for device, path in group._directories.items() if device == first}
+        persist(group)
+
+    return _patched(SyncGroup, "_persist", persist_first)
+
+
+MAC_BUGS: dict[str, Callable[[], AbstractContextManager[None]]] = {
+    "skip-the-last-full-sync": skip_the_last_full_sync,
+    "skip-the-full-sync-after-renames": skip_the_full_sync_after_renames,
+    "rename-before-the-full-sync": rename_before_the_full_sync,
+    "one-full-sync-for-all-devices": one_full_sync_for_all_devices,
+}
+"""The bugs that only show with `--mac`."""
 
 INJECTED_BUGS: dict[str, Callable[[], AbstractContextManager[None]]] = {
     "skip-the-fsync": skip_the_fsync,

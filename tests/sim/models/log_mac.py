@@ -36,7 +36,7 @@ class MacWorld(World):
 
     def _watch_topic_id(self, topic: str) -> None:
         log = self.dirs.get(topic, 0)
-        if log is None or log.topic_id is not None and not log.jobs.running:
+        if log is None or (log.topic_id is not None and not log.jobs.running):
             return
         log.assign_topic_id(TOPIC_ID)
 
