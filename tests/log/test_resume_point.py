@@ -171,3 +171,40 @@ def test_many_restarts_with_few_writes_cause_no_warning(harness: LogHarness, cap
         harness.append(log, harness.batch())
         dirs.close()
     assert [each.getMessage() for each in caplog.records if each.levelname == "WARNING"] == []
+
+
+def killed_after_a_deletion(harness: LogHarness, writes: int, later_writes: int, is_flushed: bool) -> PartitionLog:
+    """Delete the records up to a resume point and beyond, as the share coordinator does."""
+    chance = random.Random(1)
+    dirs, log = start(harness)
+    for count in range(writes):
+        write(harness, log, chance, epoch=count // 10)
+    save(dirs, log)
+    harness.clock.advance(0)
+    for count in range(later_writes):
+        write(harness, log, chance, epoch=(writes + count - 2) // 10)
+    log.delete_records(log.log_end_offset - later_writes // 2)
+    log.sync_log_start()
+    if is_flushed:
+        log.flush()  # the leader epochs below the log start offset are gone now
+    dirs.release()
+    return log
+
+
+@pytest.mark.parametrize("is_flushed", [False, True])
+@pytest.mark.parametrize("later_writes", [0, 1, 4])
+def test_a_resume_point_still_counts_after_its_records_are_deleted(later_writes: int, is_flushed: bool) -> None:
+    def work(writes: int) -> int:
+        harness = LogHarness()
+        before = killed_after_a_deletion(harness, writes, later_writes, is_flushed)
+        logs = []
+        count = bytecodes(lambda: logs.append(start(harness)[1]))
+        (log,) = logs
+        assert (log.log_start_offset, log.log_end_offset) == (before.log_start_offset, before.log_end_offset)
+        assert log.epochs.entries() == before.epochs.entries()
+        assert batches_of(log.producers) == batches_of(before.producers)
+        assert log.active_segment.txn_index.entries == before.active_segment.txn_index.entries
+        return count
+
+    work(15)  # for the imports
+    assert work(305) < 2 * work(35)

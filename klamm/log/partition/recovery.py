@@ -211,7 +211,9 @@ def _load(
     if is_read:
         if config.preallocated_bytes and unread:
             _trim(segments[unread - 1], segments[unread].base_offset)
-        snapshots.keep_between(log_start_offset, max(recovery_point, segments[unread].base_offset))
+        base_offset = segments[unread].base_offset
+        # A resume point below the log start offset is still useful, because its segment keeps the deleted records.
+        snapshots.keep_between(min(log_start_offset, base_offset), max(recovery_point, base_offset))
         end_offset = _recover(disk, segments, unread, epochs, producers, snapshots, log_start_offset, now_ms)
         end_offset = _drop_lost_end(disk, segments, unread, end_offset, cleaned_offset)
         gap_offset = _first_gap(segments[unread:], max(cleaned_offset, log_start_offset))
@@ -386,13 +388,11 @@ def _recover(
     from klamm.log.partition.segment_recovery import read_valid_part  # only needed after a crash
 
     end_offset = segments[first].base_offset
-    known = _resume(segments[first:], epochs, producers, snapshots)
+    known = _resume(segments[first:], epochs, producers, snapshots, log_start_offset)
     if known is None:
         snapshots.keep_between(log_start_offset, end_offset)
         load_producers(producers, segments[:first], snapshots, log_start_offset, end_offset)
         epochs.doubt_from(end_offset)
-    else:
-        epochs.doubt_from(known.next_offset)
     index = first
     while index < len(segments):
         segment = segments[index]
@@ -428,9 +428,13 @@ def _recover(
 
 
 def _resume(
-    segments: list[LogSegment], epochs: LeaderEpochs, producers: ProducerState, snapshots: ProducerSnapshots
+    segments: list[LogSegment],
+    epochs: LeaderEpochs,
+    producers: ProducerState,
+    snapshots: ProducerSnapshots,
+    log_start_offset: int,
 ) -> ValidPart | None:
-    """Load the producers at the first segment's resume point, and return the part before it, or None.
+    """Set the producers and epochs to the first segment's resume point, and return the part before it, or None.
 
     The snapshots above the recovery point must have been removed.
     """
@@ -441,9 +445,14 @@ def _resume(
         return None
     from klamm.log.partition.resume_point import synced_part
 
-    part = synced_part(segment, offset, epochs)
-    if part is None or snapshots.load(producers, offset, 0) != offset:
+    is_deleted = offset <= log_start_offset  # the checkpoint file drops the epochs of deleted records
+    synced = synced_part(segment, offset, None if is_deleted else epochs)
+    if synced is None or snapshots.load(producers, offset, 0) != offset:
         return None
+    part, last_batch = synced
+    epochs.doubt_from(offset)
+    if is_deleted:
+        epochs.assign(last_batch.partition_leader_epoch, last_batch.base_offset)
     return part
 
 

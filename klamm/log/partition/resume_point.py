@@ -23,6 +23,7 @@ from klamm.runtime.reply import Reply
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from klamm.kproto.records import BatchHeader
     from klamm.log.partition.epoch_checkpoint import LeaderEpochs
     from klamm.log.partition.partition_log import PartitionLog
     from klamm.log.segment.txn_index import AbortedTxn
@@ -70,10 +71,11 @@ def _submit(log: PartitionLog, work: Callable[[], None]) -> Reply[None]:
     return done
 
 
-def synced_part(segment: LogSegment, offset: int, epochs: LeaderEpochs) -> ValidPart | None:
+def synced_part(segment: LogSegment, offset: int, epochs: LeaderEpochs | None) -> tuple[ValidPart, BatchHeader] | None:
     """Describe the batches below the resume point `offset`, reading only those after the last index entry.
 
-    Return None if recovery must read the whole segment, for example because an index is damaged. Raises OSError.
+    Also return the last of these batches. Return None if recovery must read the whole segment, for example because an
+    index is damaged, or because `epochs` is given and does not match that batch. Raises OSError.
     """
     try:
         offset_index, time_index = segment.stored_indexes(offset)
@@ -94,14 +96,14 @@ def synced_part(segment: LogSegment, offset: int, epochs: LeaderEpochs) -> Valid
     else:
         return None
     size = position + header.size_bytes
-    has_known_epoch = epochs.epoch_for(last_offset) == header.partition_leader_epoch
+    has_known_epoch = epochs is None or epochs.epoch_for(last_offset) == header.partition_leader_epoch
     if header.next_offset != offset or size < SKIPPED_BYTES_MIN or not has_known_epoch:
         return None
     segment.use_indexes(offset_index, time_index)
     aborted = _aborted_below(segment, offset)
     if aborted is None:
         return None
-    return ValidPart(
+    part = ValidPart(
         size=size,
         next_offset=offset,
         offset_index=offset_index,
@@ -114,6 +116,7 @@ def synced_part(segment: LogSegment, offset: int, epochs: LeaderEpochs) -> Valid
         overflows=False,
         first_offset=segment.base_offset_at(0),
     )
+    return part, header
 
 
 def _aborted_below(segment: LogSegment, offset: int) -> list[AbortedTxn] | None:
