@@ -16,6 +16,7 @@ from klamm.log.disk.disk import InvalidFile
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
+    from klamm.log.disk.sync_group import SyncGroup
 
 RECOVERY_POINT: Final = "recovery-point-offset-checkpoint"
 HIGH_WATERMARK: Final = "replication-offset-checkpoint"
@@ -94,7 +95,7 @@ def salvage_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
     return offsets
 
 
-def write_offsets(disk: Disk, path: str, offsets: Mapping[TopicPartition, int]) -> None:
+def write_offsets(disk: Disk | SyncGroup, path: str, offsets: Mapping[TopicPartition, int]) -> None:
     """Replace the checkpoint file atomically."""
     lines = [f"{topic} {index} {offset}\n" for (topic, index), offset in sorted(offsets.items())]
     disk.write_atomic(path, f"0\n{len(lines)}\n{''.join(lines)}".encode())

@@ -22,7 +22,7 @@ from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import LockedError, is_busy
 from klamm.log.disk.log_ages import LogAges
 from klamm.log.disk.staged_disk import StagedDisk, missing_directories
-from klamm.log.disk.sync_group import SharedWrites
+from klamm.log.disk.sync_group import SharedWrites, SyncGroup
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.reply import Reply
 from klamm.system.descriptors import is_out_of_descriptors
@@ -375,8 +375,10 @@ class DirCheckpoints:
         self._is_writing = True
 
         def work() -> None:
+            syncs = SyncGroup(directory.disk)
             for path, offsets in files.items():
-                checkpoint.write_offsets(directory.disk, path, offsets)
+                checkpoint.write_offsets(syncs, path, offsets)
+            syncs.finish()
 
         def done(error: Exception | None) -> None:
             self._is_writing, self._error = False, error
@@ -391,8 +393,10 @@ class DirCheckpoints:
             self._directory.flusher.drain_lane(self)  # the flusher may be writing an older state
             if self._error is not None:
                 raise self._error  # otherwise the caller of that write could retry it forever
+        syncs = SyncGroup(self._directory.disk)
         for name in filter(self._is_known, names):
-            checkpoint.write_offsets(self._directory.disk, f"{self._directory.path}/{name}", self._offsets(name))
+            checkpoint.write_offsets(syncs, f"{self._directory.path}/{name}", self._offsets(name))
+        syncs.finish()
 
     def _is_known(self, name: str) -> bool:
         return name != checkpoint.CLEANER_OFFSET or self.cleaned is not None
