@@ -1,0 +1,90 @@
+"""New partitions share their full syncs on macOS, and the real disk makes the system calls that this relies on."""
+
+from __future__ import annotations
+
+import errno
+import os
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from klamm.log.dirs.log_dirs import LogDirs
+from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.disk_faults import PowerCut
+from klamm.log.disk.faulty_disk import FaultyDisk
+from klamm.log.disk.sync_group import SyncGroup
+from klamm.log.log_config import LogConfig
+from klamm.log.partition.partition_metadata import read_topic_id
+from tests.deferred_io import DeferredIo
+from tests.log.conftest import LogHarness
+
+OLD_ID, NEW_ID = b"o" * 16, b"n" * 16
+
+
+def create_three(harness: LogHarness, seed: int = 0) -> LogDirs:
+    """Create three partitions, whose jobs have not run yet. The last one is on another device."""
+    harness.disk, harness.flusher = FaultyDisk(seed), DeferredIo()
+    harness.disk.imitate_macos(["/data/t-2"])
+    dirs = harness.started()
+    for index in range(3):
+        dirs.create("t", index, OLD_ID, LogConfig())
+    harness.disk.fsync_directory("/data")
+    return dirs
+
+
+def stored_ids(harness: LogHarness) -> list[bytes | None]:
+    return [read_topic_id(harness.disk, f"/data/t-{index}/partition.metadata") for index in range(3)]
+
+
+def test_a_power_cut_leaves_a_whole_topic_id_or_none() -> None:
+    outcomes = set()
+    for seed in range(200):
+        harness = LogHarness()
+        create_three(harness, seed)
+        harness.disk.cut_power_after(seed % 40)
+        is_finished = False
+        with suppress(PowerCut):
+            harness.flusher.drain()
+            is_finished = True
+        harness.disk.power_cut()
+        outcomes.update((is_finished, topic_id) for topic_id in stored_ids(harness))
+    assert outcomes == {(False, None), (False, OLD_ID), (True, OLD_ID)}
+
+
+@pytest.mark.parametrize("deleted", range(3))
+def test_a_recreated_partition_does_not_disturb_the_others(harness: LogHarness, deleted: int) -> None:
+    dirs = create_three(harness)
+    dirs.delete("t", deleted)
+    dirs.create("t", deleted, NEW_ID, LogConfig())
+    harness.flusher.drain()
+    harness.disk.fsync_directory("/data")
+    harness.disk.power_cut()
+    assert stored_ids(harness) == [NEW_ID if index == deleted else OLD_ID for index in range(3)]
+    assert not dirs.failed
+
+
+@pytest.mark.parametrize("skip", [0, 1], ids=["plain", "full"])
+def test_a_failed_sync_takes_the_directory_offline(harness: LogHarness, skip: int) -> None:
+    dirs = create_three(harness)
+    harness.disk.fail("fsync", errno.EIO, path="/data/t-2/*", skip=skip)
+    harness.flusher.drain()
+    assert dirs.failed
+
+
+@pytest.mark.posix("it has no F_FULLFSYNC")
+def test_the_system_calls_of_a_group(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    import fcntl
+
+    calls = []
+    monkeypatch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
+    monkeypatch.setattr(fcntl, "fcntl", lambda fd, command: calls.append("full"))
+    monkeypatch.setattr(os, "fsync", lambda fd: calls.append("plain"))
+    replace = os.replace
+    monkeypatch.setattr(os, "replace", lambda *paths: (calls.append("rename"), replace(*paths)))
+    syncs = SyncGroup(RealDisk())
+    for name in "ab":
+        syncs.write_atomic(f"{tmp_path}/{name}", name.encode())
+    syncs.finish()
+    assert calls == ["plain", "plain", "full", "rename", "rename", "plain", "full"]
+    assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"a": "a", "b": "b"}
