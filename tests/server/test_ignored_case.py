@@ -30,6 +30,7 @@ class CaselessDisk:
     """A disk that preserves the case of names but ignores it in lookups."""
 
     is_memory = True
+    drive_cache = None
 
     def __init__(self, disk: MemoryDisk | None = None) -> None:
         self.stored = disk or MemoryDisk()
