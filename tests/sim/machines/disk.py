@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import operator
 from collections import deque
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from posixpath import dirname
 from unittest import mock
@@ -80,6 +80,9 @@ class SimMemoryDisk(MemoryDisk):
 
     def process_kill(self) -> None:
         self._locked.clear()
+
+    def imitate_macos(self, mount_points: Sequence[str] = ()) -> None:
+        """Do nothing, because memory needs no syncs."""
 
     def heal(self) -> None:
         """Do nothing, because memory has no faults."""
