@@ -79,7 +79,9 @@ class _CountedKlamm(KlammTarget):
 
 
 def _write_to_each_partition(client: WireClient) -> None:
-    topic = CreateTopicsRequest.CreatableTopic(name=_TOPIC, num_partitions=PARTITIONS, replication_factor=1)
+    topic = CreateTopicsRequest.CreatableTopic(
+        name=_TOPIC, num_partitions=PARTITIONS, replication_factor=1, assignments=[], configs=[]
+    )
     first_record.until_served(client, CreateTopicsRequest(topics=[topic]), 7, lambda response: response.topics[0])
     data = ProduceRequest.TopicProduceData
     batch = build_batch([Record(0, 0, None, b"tea")])
