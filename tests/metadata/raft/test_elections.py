@@ -20,7 +20,14 @@ from klamm.metadata.raft.messages import (
     VoteRequest,
     VoteResponse,
 )
-from klamm.metadata.raft.replica_events import RequestFailed, ResponseReceived, SendRequest, SendResponse, Shutdown
+from klamm.metadata.raft.replica_events import (
+    LeaderFound,
+    RequestFailed,
+    ResponseReceived,
+    SendRequest,
+    SendResponse,
+    Shutdown,
+)
 from klamm.metadata.raft.roles import Role
 from klamm.metadata.raft.voters import ReplicaKey
 from tests.metadata.raft.quorum import Quorum, endpoint, key, vote
@@ -62,6 +69,13 @@ def test_only_the_first_election_can_come_early(elects_early, role):
     assert (quorum.raft.role, quorum.raft.epoch) == (role, 3)  # a PreVote does not begin an epoch
     quorum.wait(700)
     assert quorum.raft.role == role
+
+
+@pytest.mark.parametrize(("epoch", "leader_id"), [(2, -1), (3, 2)])
+def test_a_controls_news_of_a_leader_is_ignored_if_it_is_outdated(epoch, leader_id):
+    quorum = Quorum()
+    quorum.step(LeaderFound(2, epoch, (endpoint(2),)))
+    assert (quorum.raft.epoch, quorum.raft.leader_id) == (3, leader_id)
 
 
 def test_a_replica_without_a_leader_fetches_from_a_bootstrap_server() -> None:
