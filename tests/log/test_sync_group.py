@@ -88,3 +88,32 @@ def test_the_system_calls_of_a_group(tmp_path: Path, monkeypatch: pytest.MonkeyP
     syncs.finish()
     assert calls == ["plain", "plain", "full", "rename", "rename", "plain", "full"]
     assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"a": "a", "b": "b"}
+
+
+@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize(("old", "new", "path"), [("/d/a", "/d/b", "/d/b"), ("/d", "/e", "/e/a")])
+def test_a_file_is_synced_although_it_has_moved_since_it_was_sent(seed, old, new, path):
+    disk = FaultyDisk(seed)
+    disk.imitate_macos()
+    disk.make_directory("/d")
+    file = disk.open("/d/a", create=True)
+    disk.fsync_directory("/")
+    disk.fsync_directory("/d")
+    file.pwrite(b"x" * 2000, 0)
+    group = SyncGroup(disk)
+    group.sync_path("/d/a")
+    disk.rename(old, new)
+    group.finish()
+    disk.power_cut()
+    assert disk.read(path if disk.exists(path) else "/d/a") == b"x" * 2000
+
+
+def test_a_file_can_be_replaced_twice_in_one_group():
+    disk = FaultyDisk(0)
+    disk.imitate_macos()
+    group = SyncGroup(disk)
+    group.write_atomic("/a", b"old")
+    group.write_atomic("/a", b"new")
+    group.finish()
+    disk.power_cut()
+    assert disk.read("/a") == b"new"

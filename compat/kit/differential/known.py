@@ -622,7 +622,8 @@ KNOWN: Sequence[Known] = (
         "Kafka handles one request per connection at a time. A request that follows a Fetch or ShareFetch therefore "
         "waits until the fetch has records or reaches `max_wait_ms`. klamm instead completes the waiting fetch as "
         "soon as the next request arrives, unless the fetch's `min_bytes` is above 1. If the next request is another "
-        "fetch, the first one keeps waiting. The exception is a Fetch that closes the fetch session.",
+        "fetch, the first one keeps waiting. The exception is a Fetch that closes the fetch session. klamm's "
+        "followers use this to fetch a new partition at once.",
         test="tests/server/test_no_waits.py",
         is_lenient=True,
     ),

@@ -40,7 +40,7 @@ class SyncGroup:
         """The paths of the sent files, by device."""
         self._directories: dict[int, str] = {}
         """The path of one sent directory for each device."""
-        self._replaced: list[str] = []
+        self._replaced: dict[str, None] = {}
         """The paths whose temporary files wait for their rename."""
 
     def sync_file(self, file: File) -> None:
@@ -73,7 +73,7 @@ class SyncGroup:
             file.truncate(0)
             file.pwrite(data, 0)
             self.sync_file(file)
-        self._replaced.append(path)
+        self._replaced[path] = None
 
     def finish(self) -> None:
         self._persist()
@@ -88,13 +88,19 @@ class SyncGroup:
         files, self._files = self._files, {}
         directories, self._directories = self._directories, {}
         for device in sorted(files.keys() | directories.keys()):
-            # Prefer a file, because some file systems cannot sync a directory. Files may have been deleted by now.
+            # Prefer a file, because some file systems cannot sync a directory. Files may have moved by now.
             file = next(filter(None, map(self._open, files.get(device, ()))), None)
             if file is not None:
                 with closing(file):
                     file.fsync()
-            elif device in directories:
-                self._disk.fsync_directory(directories[device])
+            else:
+                self._sync_nearest_directory(directories.get(device) or dirname(files[device][0]))
+
+    def _sync_nearest_directory(self, path: str) -> None:
+        """Fully sync a directory, or its nearest parent if it has been renamed or deleted."""
+        while not self._disk.is_directory(path) and dirname(path) != path:
+            path = dirname(path)
+        self._disk.fsync_directory(path)
 
     def _open(self, path: str) -> File | None:
         with suppress(FileNotFoundError):

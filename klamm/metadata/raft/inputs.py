@@ -54,9 +54,8 @@ def handle(raft: RaftReplica, event: Input, now_ms: float) -> None:
         raft.is_shutting_down = True
     elif isinstance(event, LeaderLost):
         follower_role.give_up_leader(raft, event, now_ms)
-    elif isinstance(event, LeaderFound):
-        if event.epoch >= raft.epoch:  # another election can begin while a control passes the news on
-            transitions.maybe_transition(raft, event.leader_id, event.epoch, event.endpoints, now_ms)
+    elif isinstance(event, LeaderFound) and event.epoch >= raft.epoch:  # a control's news can be outdated
+        transitions.maybe_transition(raft, event.leader_id, event.epoch, event.endpoints, now_ms)
 
 
 def _handle_request(raft: RaftReplica, event: RequestReceived, now_ms: float) -> None:

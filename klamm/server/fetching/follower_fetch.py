@@ -114,6 +114,9 @@ class _FollowerFetch:
             # A follower sends one fetch at a time, so the earlier fetch's connection must be gone.
             session.waiting.finish()
         is_stale = self._broker.replicas.is_stale(session.replica_id, self._epoch)
+        # A follower that has a new partition sends another request, so that this one ends.
+        poll = self._context.long_poll if request.min_bytes <= 1 else None
+        is_due = request.max_wait_ms <= 0 or (poll is not None and poll.is_followed)
         session.was_touched = False
         if not is_stale and (changed := self._in_step()) is not None:
             for cached, partition in changed:
@@ -121,10 +124,10 @@ class _FollowerFetch:
                 partition.follower_fetched(
                     session.replica_id, cached.fetch_offset, cached.follower_log_start, end, self._epoch
                 )
-            response = self._try_respond(request.max_wait_ms <= 0, changed)
+            response = self._try_respond(is_due, changed)
         else:
             is_enough = self._read(is_arrival=True, is_stale=is_stale)
-            response = self._respond() if is_enough or request.max_wait_ms <= 0 else None
+            response = self._respond() if is_enough or is_due else None
         if not is_stale:
             session.last_fetch_ms = now_ms
         if response is not None:
@@ -132,8 +135,8 @@ class _FollowerFetch:
         self._reply: Reply[Message | bytes | None] = Reply()
         session.waiting = self
         self._timer = self._broker.clock.call_later(request.max_wait_ms, self.finish)
-        if (poll := self._context.long_poll) is not None and request.min_bytes <= 1:
-            poll.end = self.finish  # a follower that has a new partition sends another request
+        if poll is not None:
+            poll.end = self.finish
         if session.was_touched:
             # This fetch advanced the high watermark, and a coordinator reacted by appending more records.
             session.touch()

@@ -336,15 +336,18 @@ class ReplicaFetcher:
 
     def _apply_error(self, fetched: FetchedPartition, code: int) -> None:
         topic, index, sent = fetched.partition.topic, fetched.partition.index, fetched.sent
-        log.info("%s: fetch of %s-%d failed: %s", self._client_id, topic, index, errors.name_of(code))
         sent_epoch = -1 if sent is None else sent.leader_epoch
         verdict = following.action_for_error(code, sent_epoch, fetched.state.leader_epoch)
+        backoff_ms = self._refusal_backoff_ms(fetched)
+        is_quick_retry = verdict is ErrorAction.RETRY_LATER and backoff_ms < self._dependencies.settings.backoff_ms
+        level = logging.DEBUG if is_quick_retry else logging.INFO
+        log.log(level, "%s: fetch of %s-%d failed: %s", self._client_id, topic, index, errors.name_of(code))
         if verdict is ErrorAction.FAIL:
             log.warning("stopped fetching %s-%d: its leader has a newer epoch than the metadata here", topic, index)
             fetched.state.state = State.FAILED
             self._leave_session(fetched)
         elif verdict is ErrorAction.RETRY_LATER:
-            self._delay(fetched, self._refusal_backoff_ms(fetched))
+            self._delay(fetched, backoff_ms)
             fetched.refusals += 1
         else:
             fetched.state.state = State.TRUNCATING
