@@ -119,7 +119,7 @@ def metadata_settings(config: BrokerConfig) -> MetadataSettings:
             fetch_snapshot_max_bytes=config.int("controller.quorum.fetch.snapshot.max.bytes"),
             can_become_voter=is_controller,
             auto_join=is_controller and config.bool("controller.quorum.auto.join.enable"),
-            elects_early=config.bool("klamm.lenient"),
+            elects_early=config.bool("klamm.lenient") and not config.is_set("controller.quorum.election.timeout.ms"),
         ),
         elections=ElectionSettings(
             balance_interval_ms=config.long("leader.imbalance.check.interval.seconds") * 1000

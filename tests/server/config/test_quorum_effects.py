@@ -43,6 +43,11 @@ def test_election_timeout() -> None:
     assert took_ms[1] > 1999
 
 
+@pytest.mark.parametrize(("lenient", "is_early"), [("true", True), ("false", False)])
+def test_the_first_election_comes_early_only_in_lenient_mode(lenient, is_early):
+    assert (run(_first_leader, {"klamm.lenient": lenient}, THREE, is_started=False) < 1000) == is_early
+
+
 @pytest.mark.settings("controller.quorum.fetch.timeout.ms")
 def test_fetch_timeout() -> None:
     async def scenario(world: World) -> float:
