@@ -25,7 +25,7 @@ def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
     implied: Sequence[NewTopic] = ()
     seed, tables = Seed(), [each for each in spec.topics if not isinstance(each, str)]
     if spec.seed is not None or tables:
-        from klamm.launch.seed_file import parse_seed, read_seed, refuse_decoded_lines
+        from klamm.launch.seed_file import needs_schema, parse_seed, read_seed, refuse_decoded_lines
 
         seed = read_seed(spec.seed) if isinstance(spec.seed, str) else parse_seed(spec.seed or {})
         own = parse_seed({"topics": tables})
@@ -37,10 +37,10 @@ def initial_seed(spec: ClusterSpec, environ: Mapping[str, str]) -> Seed:
             kept = {name: numbers for name, numbers in seed.line_numbers.items() if name not in own.records}
             seed = seed._replace(topics=(), line_numbers=kept)
         seed = seed._replace(topics=[*seed.topics, *own.topics], records={**seed.records, **own.records})
-    has_schemas = seed.schemas or any(isinstance(each, dict) for rows in seed.records.values() for each in rows)
-    if has_schemas and not has_registry:
-        source = f"--seed {spec.seed}" if isinstance(spec.seed, str) else "the seed"
-        raise ValueError(f"{source} has schemas, which need --registry")
+        has_schemas = seed.schemas or any(needs_schema(each) for rows in seed.records.values() for each in rows)
+        if has_schemas and not has_registry:
+            source = f"--seed {spec.seed}" if isinstance(spec.seed, str) else "the seed"
+            raise ValueError(f"{source} has schemas, which need --registry")
     text = environ.get(CREATE_TOPICS, "").strip().strip("\"'")
     separator = environ.get(f"{CREATE_TOPICS}_SEPARATOR") or ","
     separator = "\n" if separator == r"$'\n'" else separator  # compose files commonly write it like this

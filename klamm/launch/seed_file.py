@@ -96,11 +96,16 @@ def _is_json_lines(text: str) -> bool:
     return bool(keys & {"key", "value", "offset"}) and not keys & {"topics", "schemas", "groups"}
 
 
+def needs_schema(record: NewRecord | Mapping[str, Any]) -> bool:
+    """Return whether a seed's record can only be serialized with a schema from the registry."""
+    return isinstance(record, Mapping) and any(record.get(f"{part}_schema") not in (None, "none") for part in PARTS)
+
+
 def refuse_decoded_lines(seed: Seed, path: str) -> None:
     """Raise ValueError if a line of the seed needs a schema. Call it for a cluster without a registry."""
     for name, numbers in seed.line_numbers.items():
         for number, record in zip(numbers, seed.records[name], strict=True):
-            if isinstance(record, dict):
+            if needs_schema(record):
                 raise ValueError(f"--seed {path}: line {number} needs a schema, but {DECODED_LINE_ADVICE}")
 
 
@@ -178,7 +183,7 @@ def _record(topic: Mapping[str, Any], number: int, row: Any) -> NewRecord | dict
 def _from_fields(fields: dict[str, Any]) -> NewRecord | dict[str, Any]:
     """Validate a record's fields, and serialize them unless that needs a schema. Raises ValueError or TypeError."""
     line = from_python(fields)
-    if all(line.get(f"{part}_schema") in (None, "none") for part in PARTS):
+    if not needs_schema(line):
         record = from_object(line)
         # The write check needs the fingerprints, which a record cannot hold.
         return line if "key_fingerprint" in line or "value_fingerprint" in line else record
