@@ -174,6 +174,8 @@ def _use_schemas(session: _Session, registry_url: str) -> None:
     session.run("schemas register avsc-value other.avsc --json", status=1)
     session.run("schemas show --id 1 --json")
     session.run("schemas list --json")
+    session.run("schemas level json-value --set FULL --json")
+    session.run("schemas delete json-value --json")
     session.options = without_registry
 
 
