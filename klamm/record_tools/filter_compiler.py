@@ -97,7 +97,9 @@ def _parts_unlike_long(term: Term) -> tuple[str, ...]:
     number = _number(term.text)
     is_large = number is not None and number >= _LONG_LIKE_ID_MIN
     if term.field:
-        return () if is_large or term.is_null_comparison else (term.field,)
+        # Every number that fits beside a schema id is below a large one, so `key<20000000` may mean such keys too.
+        needs_large = is_large and term.op not in ("<", "<=")
+        return () if needs_large or term.is_null_comparison else (term.field,)
     fits_beside_id = len(term.text) <= 2 or (number is not None and not is_large)
     return (KEY, VALUE) if fits_beside_id else (VALUE,)
 

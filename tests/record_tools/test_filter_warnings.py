@@ -243,6 +243,8 @@ def test_a_word_finds_what_a_field_finds(extra, start, is_escaped):
         ("timeout", LONG, b"x", 500, True),
         ("key.id=7", LONG, b"x", 200, True),
         ("key!=20000", LONG, b"x", None, True),  # Avro's long 20,000 has 8 bytes with its schema id
+        ("key<20000000", LONG, b"x", None, True),
+        ("key<20000000", LONG, b"x", 200, False),
         ("100000", LONG, b"x", None, True),
         ("NO", LONG, b"x", None, True),
         ("timeout", None, LONG, None, True),
