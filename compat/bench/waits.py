@@ -14,6 +14,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -26,6 +27,7 @@ Figures = dict[str, float]
 _TURNS: Final = 5
 _INTERRUPTS_S: Final = [0.2 * step for step in range(1, 16)]
 """When Ctrl-C is pressed: before, during and after a start of three brokers."""
+_LOG: Final = "klamm.log"
 _COMPILE: Final = "import compileall, klamm; compileall.compile_dir(klamm.__path__[0], quiet=1)"
 _NEW_TOPICS: Final = """
 import json, time
@@ -59,22 +61,28 @@ def _new_topic(python: str) -> Figures:
 @contextmanager
 def _started(python: str, folder: str, *options: str) -> Iterator[subprocess.Popen[bytes]]:
     command = _klamm(python, "start", "--ready-file", "-", *options)
-    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as process:
+    with (
+        Path(folder, _LOG).open("wb") as log,
+        subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=log) as process,
+    ):
         try:
             yield process
         finally:
             process.send_signal(signal.SIGINT)
 
 
-def _address_of(process: subprocess.Popen[bytes]) -> str:
+def _address_of(process: subprocess.Popen[bytes], folder: str) -> str:
     assert process.stdout is not None
-    return str(json.loads(process.stdout.readline())["bootstrap_servers"])
+    ready_line = process.stdout.readline()
+    if not ready_line:
+        sys.exit(f"{process.args!r} ended before it was ready:\n{Path(folder, _LOG).read_text()}")
+    return str(json.loads(ready_line)["bootstrap_servers"])
 
 
 def _first_record_s(python: str, folder: str, port: int) -> float:
     began = time.perf_counter()
     with _started(python, folder, "--brokers", "3", "--port", str(port)) as process:
-        command = _klamm(python, "produce", "orders", "-b", _address_of(process))
+        command = _klamm(python, "produce", "orders", "-b", _address_of(process, folder))
         subprocess.run(command, input=b"tea", stdout=subprocess.DEVNULL, check=True)
         return time.perf_counter() - began
 
@@ -112,7 +120,7 @@ def _cpu_s(command: list[str]) -> float:
 def _commands(python: str) -> Figures:
     figures = {}
     with TemporaryDirectory() as folder, _started(python, folder, "--memory", "--port", "0", "--topic", "t") as process:
-        address = _address_of(process)
+        address = _address_of(process, folder)
         for words in "topics list", "produce t", "consume t --from-beginning -n 1":
             command = _klamm(python, *words.split(), "-b", address)
             figures[f"CPU of {words}"] = median(_cpu_s(command) for _ in range(5))
