@@ -27,6 +27,7 @@ assert sys.platform != "win32"
 _FLOCK_BYTES: Final = 32
 _FLOCK_TYPE_AT: Final = 20 if sys.platform.startswith(("darwin", "freebsd", "openbsd", "netbsd", "dragonfly")) else 0
 _SO_NOSIGPIPE: Final = 0x1022  # on macOS; the socket module lacks it
+_failed_full_syncs: dict[int, int] = {}
 _INT16: Final = struct.Struct("h")
 _UNSUPPORTED: Final = frozenset({errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.ENOSYS})
 """The errors that mean the system or file system does not support an operation."""
@@ -66,8 +67,17 @@ def protect_file(path: str) -> None:
 def sync_file(fd: int) -> None:
     """Flush a file to disk. On macOS this needs F_FULLFSYNC, because fsync leaves the data in the drive's cache."""
     full = getattr(fcntl, "F_FULLFSYNC", None)
-    if full is None or not _if_supported(fcntl.fcntl, fd, full):
+    if full is None:
         os.fsync(fd)
+        return
+    try:
+        if not _if_supported(fcntl.fcntl, fd, full):
+            os.fsync(fd)
+    except OSError as error:
+        if error.errno == errno.EIO:  # a full disk, for example, concerns only this file
+            device = os.fstat(fd).st_dev
+            _failed_full_syncs[device] = _failed_full_syncs.get(device, 0) + 1
+        raise
 
 
 def sync_directory(path: str) -> None:
@@ -76,6 +86,10 @@ def sync_directory(path: str) -> None:
 
 def has_full_syncs() -> bool:
     return hasattr(fcntl, "F_FULLFSYNC")
+
+
+def failed_full_syncs() -> Mapping[int, int]:
+    return dict(_failed_full_syncs)
 
 
 def send_file(fd: int) -> None:

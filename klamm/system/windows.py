@@ -180,6 +180,10 @@ def has_full_syncs() -> bool:
     return False
 
 
+def failed_full_syncs() -> Mapping[int, int]:
+    return {}
+
+
 send_file = sync_file
 send_directory = sync_directory
 

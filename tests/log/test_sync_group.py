@@ -117,3 +117,53 @@ def test_a_file_can_be_replaced_twice_in_one_group():
     group.finish()
     disk.power_cut()
     assert disk.read("/a") == b"new"
+
+
+def test_a_group_fails_if_another_full_sync_has_lost_its_data():
+    lost = set()
+    for seed in range(20):
+        disk = FaultyDisk(seed)
+        disk.imitate_macos(["/other"])
+        disk.make_directory("/other")
+        groups = {path: SyncGroup(disk) for path in ("/a", "/other/a")}
+        for path, group in groups.items():
+            file = disk.open(path, create=True)
+            disk.fsync_directory(os.path.dirname(path))
+            file.pwrite(b"x" * 2000, 0)
+            group.sync_file(file)
+        disk.fail("fsync", errno.EIO, path="/b")
+        with pytest.raises(OSError, match="Input/output error"):
+            disk.open("/b", create=True).fsync()
+        with pytest.raises(OSError, match="another file's full sync"):
+            groups["/a"].finish()
+        groups["/other/a"].finish()
+        disk.power_cut()
+        lost.update(path for path in groups if disk.read(path) != b"x" * 2000)
+    assert lost == {"/a"}
+
+
+@pytest.mark.posix("it has no F_FULLFSYNC")
+@pytest.mark.parametrize("number", [errno.EIO, errno.ENOSPC], ids=errno.errorcode.get)
+def test_only_an_io_error_of_a_real_full_sync_fails_a_waiting_group(tmp_path, monkeypatch, number):
+    import fcntl
+
+    errors = [OSError(number, "injected")]
+
+    def full_sync(fd, command):
+        if errors:
+            raise errors.pop()
+
+    monkeypatch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
+    monkeypatch.setattr(fcntl, "fcntl", full_sync)
+    disk = RealDisk()
+    waiting = SyncGroup(disk)
+    waiting.write_atomic(f"{tmp_path}/a", b"a")
+    with pytest.raises(OSError, match="injected"):
+        disk.write_atomic(f"{tmp_path}/b", b"b")
+    with suppress(OSError):
+        waiting.finish()
+    assert (tmp_path / "a").exists() == (number == errno.ENOSPC)
+    later = SyncGroup(disk)
+    later.write_atomic(f"{tmp_path}/c", b"c")
+    later.finish()
+    assert (tmp_path / "c").read_bytes() == b"c"

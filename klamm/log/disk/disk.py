@@ -15,7 +15,7 @@ import errno
 import os
 import stat
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from typing import Final, Protocol, TypeAlias
 
@@ -101,6 +101,13 @@ class DriveCache(Protocol):
 
     def send_directory(self, path: str) -> int:
         """Send a directory's entries, and return the number of its device."""
+        ...
+
+    def failures(self) -> Mapping[int, int]:
+        """Return how many full syncs have had an I/O error so far, by device.
+
+        Such a sync may have lost anything in the device's cache, although the next one succeeds.
+        """
         ...
 
 
@@ -317,6 +324,9 @@ class _RealDriveCache:
     def send_directory(self, path: str) -> int:
         DESCRIPTORS.use(lambda: SYSTEM.send_directory(path))
         return os.stat(path).st_dev
+
+    def failures(self) -> Mapping[int, int]:
+        return SYSTEM.failed_full_syncs()
 
 
 class RealDisk:

@@ -10,7 +10,7 @@ import errno
 import os
 import threading
 import weakref
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from typing import Final
 
@@ -401,6 +401,8 @@ class FaultyFile:
             fault = disk.fault("fsync", self.path)
             if fault is None:
                 disk._flush_cache(self.node.device)
+            elif fault.error == errno.EIO and disk._cache is not None:
+                disk._cache.fail(self.node.device)
             seen = len(self.node.changes)
         disk.wait()
         with disk._mutex:
@@ -440,6 +442,7 @@ class _FaultyDriveCache:
         self._disk = disk
         self._files: dict[int, list[FileNode]] = {}
         """The files that have changes in a cache, by device."""
+        self._failures: dict[int, int] = {}
 
     def send_file(self, file: File) -> int:
         assert isinstance(file, FaultyFile)
@@ -467,6 +470,15 @@ class _FaultyDriveCache:
         for node in self._files.pop(device, ()):
             node.sync(node.sent)
         self._disk._names.flush_cache(device)
+
+    def fail(self, device: int) -> None:
+        """Simulate a full sync with an I/O error, which loses a random part of each file in the device's cache."""
+        self._failures[device] = self._failures.get(device, 0) + 1
+        for node in self._files.pop(device, ()):
+            node.fail_sent(self._disk._entropy, self._disk.sector_bytes)
+
+    def failures(self) -> Mapping[int, int]:
+        return dict(self._failures)
 
 
 class _Mapping(bytearray):

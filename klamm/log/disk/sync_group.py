@@ -12,6 +12,7 @@ call syncs at once.
 
 from __future__ import annotations
 
+import errno
 import threading
 from collections import deque
 from contextlib import closing, suppress
@@ -31,11 +32,12 @@ if TYPE_CHECKING:
 class SyncGroup:
     """Syncs that are complete once `finish` has returned. Several threads may add to a group. Methods raise OSError."""
 
-    __slots__ = ("_cache", "_directories", "_disk", "_files", "_replaced")
+    __slots__ = ("_cache", "_directories", "_disk", "_failures", "_files", "_replaced")
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
         self._cache = disk.drive_cache
+        self._failures = {} if self._cache is None else self._cache.failures()
         self._files: dict[int, list[str]] = {}
         """The paths of the sent files, by device."""
         self._directories: dict[int, str] = {}
@@ -95,6 +97,9 @@ class SyncGroup:
                     file.fsync()
             else:
                 self._sync_nearest_directory(directories.get(device) or dirname(files[device][0]))
+            if self._cache is not None and self._cache.failures().get(device) != self._failures.get(device):
+                path = directories.get(device) or files[device][0]
+                raise OSError(errno.EIO, "another file's full sync has failed on the same device", path)
 
     def _sync_nearest_directory(self, path: str) -> None:
         """Fully sync a directory, or its nearest parent if it has been renamed or deleted."""

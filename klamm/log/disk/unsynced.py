@@ -74,6 +74,13 @@ class FileNode:
         self.sent = 0
         self.is_diverged = True
 
+    def fail_sent(self, entropy: Entropy, sector_bytes: int) -> None:
+        """Like `fail_sync`, but only for the changes in the drive's cache."""
+        if self.sent:
+            self.changes, unsent = self.changes[: self.sent], self.changes[self.sent :]
+            self.fail_sync(entropy, sector_bytes)
+            self.changes = unsent
+
     def settle(self, image: bytes) -> None:
         """Make `image` both the cached and the synced content, as after a reboot."""
         self.data = bytearray(image)
