@@ -23,6 +23,7 @@ CASES = [
     ("bytes", "aGk=", "hi"),
     ("string", "aGk=", "aGk="),
     (["null", "string"], "aGk=", "aGk="),
+    (["string", "bytes"], "aGk=", {"bytes": "hi"}),
     (PROTOBUF, "aGk=", "aGk="),
 ]
 
