@@ -52,6 +52,10 @@ func TestWarningsCanFailTheirTest(t *testing.T) {
 		must(c.FindRecords(ctx, "dead", klamm.Query{Count: klamm.NoWait}, func(klamm.Record) bool { return false }))
 		writeLate(c, "dead")
 	}), "with a predicate")
+	equal(t, failuresOf(t, c, func() {
+		must(c.FindRecords(ctx, "dead", klamm.Query{Count: klamm.NoWait}, func(klamm.Record) bool { return true }))
+		writeLate(c, "dead")
+	}), "")
 
 	failed := &recorder{TB: t, failed: true}
 	c.Watch(failed)

@@ -468,9 +468,8 @@ class Controls(ABC, Generic[FaultHandle]):
     def recheck(self, topic: str | None = None, *, timeout: Duration | None = None) -> results.Rechecked:
         """Repeat the checks for absence, and warn if one has returned too early.
 
-        These checks are a `wait` with `max_records`, and a `records` that has found nothing or has a predicate and
-        `count=0`. The end of a test, `reset` and `restore` do this too, so only a test in a language without a package
-        needs to call it.
+        These checks are a `wait` with `max_records`, and a `records` that has found nothing. The end of a test, `reset`
+        and `restore` do this too, so only a test in a language without a package needs to call it.
 
         Args:
             topic: Repeat only the checks of this topic.

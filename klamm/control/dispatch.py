@@ -25,7 +25,7 @@ Implementation: TypeAlias = Callable[..., Awaitable[Any]]
 TIMEOUT_S: Final = 10.0
 _LAST_STEP_S: Final = 2.0
 """The extra time after a control's deadline in which a step that is already running may finish."""
-_PACKAGE_FLAGS: Final = {"records": ("checks_absence",), "recheck": ("forgets",)}
+_PACKAGE_FLAGS: Final = {"records": ("checks_absence",), "recheck": ("forgets", "has_matched")}
 """The arguments that only `Cluster` and the packages pass, and that are therefore not declared."""
 
 

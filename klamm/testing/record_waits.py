@@ -75,6 +75,8 @@ def matching_records(control: Callable[..., Any], arguments: Mapping[str, Any], 
             if record[1:4] not in verdicts:
                 verdicts[record[1:4]] = _verdict(predicate(record), record)
         if len(matching := [record for record in records if verdicts[record[1:4]]]) >= wanted:
+            if matching and not wanted:
+                control("recheck", topic=reading["topic"], has_matched=True)
             return matching
         if (now := real_time.monotonic()) >= deadline:
             break

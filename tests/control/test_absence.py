@@ -228,6 +228,19 @@ def test_a_predicate_on_a_topic_with_other_records(cluster, count, too_early):
     assert ["with a predicate" in text for text in texts] == [True] * too_early
 
 
+@pytest.mark.parametrize(
+    ("verdicts", "too_early"), [([True], 0), ([True, True], 0), ([False, True], 1), ([True, False], 1)]
+)
+def test_a_predicate_that_has_matched_is_no_check_for_absence(cluster, verdicts, too_early):
+    cluster.produce("orders", "invoice")
+    for verdict in verdicts:
+        cluster.records("orders", where=lambda record, verdict=verdict: verdict, count=0)
+    deliver(cluster, "orders")
+    with shown() as texts:
+        cluster.recheck()
+    assert len(texts) == too_early
+
+
 def test_a_busy_partition_does_not_hide_a_late_record_in_another(cluster):
     cluster.records("orders-dlq", where={"value": "tea"}, count=0)
     deliver(cluster, partition=1)

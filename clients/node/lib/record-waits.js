@@ -31,6 +31,9 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
       if (!verdicts.has(id)) verdicts.set(id, verdict(await where(record)));
       if (verdicts.get(id)) matching.push(record);
     }
+    if (checksAbsence && matching.length > 0) {
+      await cluster.control("recheck", { topic, hasMatched: true }).catch(() => {}); // klamm 0.5 lacks this control
+    }
     if (matching.length >= wanted) return matching;
     if (now() >= deadline) {
       const reason = missing ?? shortage(topic, matching.length, wanted, records);

@@ -64,6 +64,14 @@ test("a check with a predicate is repeated although its topic has records", asyn
   assert.match(await warningsOf(t, () => attached.stop()), /with a predicate/);
 });
 
+test("a predicate that has matched is no check for absence", async (t) => {
+  const attached = await attach(cluster.controlUrl);
+  await attached.produce("other", "tea");
+  assert.notDeepEqual(await attached.records("other", { where: () => true, count: 0, ...slow }), []);
+  await writeLate(cluster, "other");
+  assert.equal(await warningsOf(t, () => attached.stop()), "");
+});
+
 test("a failed test leaves no check, even after a reset", async (t) => {
   await cluster.reset(slow);
   const running = watcherOf().begin(() => undefined);

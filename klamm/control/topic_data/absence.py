@@ -40,9 +40,17 @@ _LONG_POLL_MAX_MS: Final = 10_000
 """How long before a check a fetch may have arrived that returns a later record. Clients wait 500 ms by default."""
 
 
-async def recheck(call: ControlCall, *, topic: str | None, forgets: bool = False) -> results.Rechecked:
-    """Repeat the checks. With `forgets` they end here, so that a failed test's checks cannot fail a later one."""
+async def recheck(
+    call: ControlCall, *, topic: str | None, forgets: bool = False, has_matched: bool = False
+) -> results.Rechecked:
+    """Repeat the checks. With `forgets` they end here, so that a failed test's checks cannot fail a later one.
+
+    `has_matched` repeats nothing. It says that the test's last predicate has found a record, and so was no such check.
+    """
     ledger = call.cluster.singleton(Ledger)
+    if has_matched:
+        ledger.withdraw_last_check(topic)
+        return {"checks": 0, "too_early": 0}
     # An application that several tests share is not stopped, and delivers its queue in its own time. So a check is
     # repeated once more, for a later test. That has not begun if a fixture has only just reset the cluster.
     kept = (Stage.TEST_RUNS, Stage.AFTER_RESET) if ledger.is_unused_since_reset else (Stage.TEST_RUNS,)

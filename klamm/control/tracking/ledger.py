@@ -79,6 +79,8 @@ class Ledger:
         """Whether only the controls that end a test have run since the last reset."""
         self._first_control_ms = 0
         self._checks: dict[object, AbsenceCheck] = {}
+        self._newest_key: object = None
+        """The key of the check that the last `records` call has added, unless the test had that check already."""
 
     @property
     def began_ms(self) -> int:
@@ -88,9 +90,18 @@ class Ledger:
     def add_check(self, check: AbsenceCheck) -> None:
         """Keep a check until `take_checks`. It replaces an earlier call with the same arguments."""
         most = 0 if check.has_predicate else check.most  # a test that polls a growing topic repeats one call
-        self._checks[check.topic, check.partition, repr(check.where), most] = check
+        key = check.topic, check.partition, repr(check.where), most
+        is_repeated = key in self._checks and self._checks[key].stage is Stage.TEST_RUNS
+        self._newest_key = None if is_repeated else key
+        self._checks[key] = check
         if len(self._checks) > _CHECKS_MAX:
             del self._checks[next(iter(self._checks))]
+
+    def withdraw_last_check(self, topic: str | None) -> None:
+        """Drop the check that the last `records` call has added for a predicate on this topic."""
+        check = self._checks.get(self._newest_key)
+        if check is not None and check.topic == topic and check.has_predicate:
+            del self._checks[self._newest_key]
 
     def take_checks(self, topic: str | None) -> list[AbsenceCheck]:
         """Remove and return the checks of a topic, or of all topics."""
@@ -105,6 +116,7 @@ class Ledger:
         self, topic: str, records: Sequence[Record], positions: Mapping[TopicPartition, int] | None
     ) -> None:
         """Note what `records` has returned. Without a filter, that is everything before `positions`."""
+        self._newest_key = None
         if positions is not None:
             self.read_to.update(positions)
         elif self._checks:

@@ -36,6 +36,9 @@ final class RecordPoll {
             List<Map<String, Object>> matching = rows.stream().filter(row -> verdicts.computeIfAbsent(
                     List.of(row.get("partition"), row.get("offset"), row.get("timestamp")), id -> predicate.test(row)))
                     .toList();
+            if (wanted == 0 && !matching.isEmpty()) {
+                withdrawAbsenceCheck();
+            }
             if (matching.size() >= wanted) {
                 return matching;
             }
@@ -66,6 +69,14 @@ final class RecordPoll {
             }
             missingTopic = error.getMessage(); // the application may still create the topic
             return List.of();
+        }
+    }
+
+    private void withdrawAbsenceCheck() {
+        try {
+            controls.call("recheck", "topic", Json.string(reading, "topic"), "has_matched", true);
+        } catch (ControlException unknown) {
+            // klamm 0.5 lacks this control.
         }
     }
 

@@ -74,6 +74,13 @@ class TestEndTest {
         }
 
         @Test
+        void cPredicateHasMatched() {
+            klamm.produce("matched", "tea");
+            assertEquals(1, klamm.records(RecordQuery.of("matched").count(0), record -> true).size());
+            writeLate(klamm, "matched");
+        }
+
+        @Test
         void dFailsAfterAnEarlyCheck() {
             klamm.checkMaxRecords("other", 0);
             writeLate(klamm, "other");
