@@ -9,24 +9,25 @@ from __future__ import annotations
 import json
 import resource
 import signal
+import socket
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from compat.harness.ports import free_port
-
 Figures = dict[str, float]
 """Times in seconds, by name."""
 
 _TURNS: Final = 5
-_INTERRUPTS_S: Final = [0.2 * step for step in range(1, 16)]
-"""When Ctrl-C is pressed: before, during and after a start of three brokers."""
+_INTERRUPTS: Final = 15
+"""How many moments of a start get a Ctrl-C. They are spread evenly over it, and as many follow its ready line."""
+_SETTLED_S: Final = 2
+_PORTS: Final = 10
 _LOG: Final = "klamm.log"
 _COMPILE: Final = "import compileall, klamm; compileall.compile_dir(klamm.__path__[0], quiet=1)"
 _NEW_TOPICS: Final = """
@@ -92,21 +93,39 @@ def _start(python: str) -> Figures:
         return {"start --brokers 3, to the first record": _first_record_s(python, folder, 0)}
 
 
+def _interrupted(python: str, delay_s: float, *, after_ready: bool) -> tuple[float, float]:
+    """Press Ctrl-C `delay_s` after a start has begun or ended. Return the times of the stop and of the next start."""
+    with TemporaryDirectory() as folder:
+        port = _first_of_free_ports()
+        with _started(python, folder, "--brokers", "3", "--port", str(port)) as process:
+            if after_ready:
+                _address_of(process, folder)
+            time.sleep(delay_s)
+            began = time.perf_counter()
+        return time.perf_counter() - began, _first_record_s(python, folder, port)
+
+
+def _first_of_free_ports() -> int:
+    """Return the first of enough free ports for three nodes. They lie below those that the system gives to clients."""
+    for first in range(20_000, 30_000, _PORTS):
+        with suppress(OSError):
+            for port in range(first, first + _PORTS):
+                socket.create_server(("127.0.0.1", port)).close()
+            return first
+    sys.exit("there are no free ports from 20000 to 30000")
+
+
 def _interrupt(python: str) -> Figures:
-    stops_s, starts_s = [], []
-    for delay_s in _INTERRUPTS_S:
-        with TemporaryDirectory() as folder:
-            port = free_port()
-            with _started(python, folder, "--brokers", "3", "--port", str(port)):
-                time.sleep(delay_s)
-                began = time.perf_counter()
-            stops_s.append(time.perf_counter() - began)
-            starts_s.append(_first_record_s(python, folder, port))
+    (start_s,) = _start(python).values()
+    steps = range(1, _INTERRUPTS + 1)
+    trials = [_interrupted(python, start_s * step / _INTERRUPTS, after_ready=False) for step in steps]
+    trials += [_interrupted(python, 0, after_ready=True) for _ in steps]
+    later_stop_s, later_start_s = _interrupted(python, _SETTLED_S, after_ready=True)
     return {
-        "Ctrl-C during that start, slowest": max(stops_s),
-        "Ctrl-C after it": stops_s[-1],
-        "the next start, slowest": max(starts_s),
-        "the next start after a later Ctrl-C": starts_s[-1],
+        "Ctrl-C during that start, slowest": max(stop_s for stop_s, _ in trials),
+        "Ctrl-C after it": later_stop_s,
+        "the next start, slowest": max(next_s for _, next_s in trials),
+        "the next start after a later Ctrl-C": later_start_s,
     }
 
 
