@@ -20,12 +20,15 @@ from statistics import median
 from tempfile import TemporaryDirectory
 from typing import Final
 
+from compat.harness.targets import answers_api_versions
+from compat.harness.waiting import wait_until
+
 Figures = dict[str, float]
 """Times in seconds, by name."""
 
 _TURNS: Final = 5
 _INTERRUPTS: Final = 15
-"""How many moments of a start get a Ctrl-C. They are spread evenly over it, and as many follow its ready line."""
+"""How many moments of a start get a Ctrl-C. As many come at a broker's first response, when others are not ready."""
 _SETTLED_S: Final = 2
 _PORTS: Final = 10
 _LOG: Final = "klamm.log"
@@ -93,13 +96,16 @@ def _start(python: str) -> Figures:
         return {"start --brokers 3, to the first record": _first_record_s(python, folder, 0)}
 
 
-def _interrupted(python: str, delay_s: float, *, after_ready: bool) -> tuple[float, float]:
-    """Press Ctrl-C `delay_s` after a start has begun or ended. Return the times of the stop and of the next start."""
+def _interrupted(python: str, delay_s: float, *, after_response: bool) -> tuple[float, float]:
+    """Press Ctrl-C `delay_s` after a start has begun, or after a broker's first response.
+
+    Returns the times of the stop and of the next start.
+    """
     with TemporaryDirectory() as folder:
         port = _first_of_free_ports()
-        with _started(python, folder, "--brokers", "3", "--port", str(port)) as process:
-            if after_ready:
-                _address_of(process, folder)
+        with _started(python, folder, "--brokers", "3", "--port", str(port)):
+            if after_response:
+                wait_until(lambda: answers_api_versions(port), "the first broker's response", pause_s=0.001)
             time.sleep(delay_s)
             began = time.perf_counter()
         return time.perf_counter() - began, _first_record_s(python, folder, port)
@@ -118,9 +124,9 @@ def _first_of_free_ports() -> int:
 def _interrupt(python: str) -> Figures:
     (start_s,) = _start(python).values()
     steps = range(1, _INTERRUPTS + 1)
-    trials = [_interrupted(python, start_s * step / _INTERRUPTS, after_ready=False) for step in steps]
-    trials += [_interrupted(python, 0, after_ready=True) for _ in steps]
-    later_stop_s, later_start_s = _interrupted(python, _SETTLED_S, after_ready=True)
+    trials = [_interrupted(python, start_s * step / _INTERRUPTS, after_response=False) for step in steps]
+    trials += [_interrupted(python, 0, after_response=True) for _ in steps]
+    later_stop_s, later_start_s = _interrupted(python, _SETTLED_S, after_response=True)
     return {
         "Ctrl-C during that start, slowest": max(stop_s for stop_s, _ in trials),
         "Ctrl-C after it": later_stop_s,
