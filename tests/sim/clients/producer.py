@@ -39,6 +39,7 @@ _LOST: Final = {
     errors.UNKNOWN_PRODUCER_ID,
     errors.INVALID_PRODUCER_EPOCH,
 }
+_REMEMBERED_BATCHES: Final = 5
 _LARGE: Final = bytes(1000)
 """The key of some records, so that large writes meet small ones."""
 
@@ -65,6 +66,7 @@ def _careless(batch: bytes, draw: SeededEntropy) -> bytes:
 class _Batch(NamedTuple):
     sequence: int
     values: list[bytes]
+    number: int
 
 
 class Producer:
@@ -81,7 +83,7 @@ class Producer:
             self.window = 1
         self.is_ending = False
         self._producer_id, self._epoch, self._sequence = -1, -1, 0
-        self._count = 0
+        self._count = self._batch_count = 0
         self._waiting: list[_Batch] = []
         self._has_begun = self._has_begun_late = False
         """Whether a batch of this producer id is in the log; whether one came in before those in front of it."""
@@ -92,7 +94,7 @@ class Producer:
             try:
                 if self.is_idempotent and self._producer_id < 0:
                     await self._new_producer_id()
-                while len(self._waiting) < self.window and not self.is_ending:
+                while self._has_room() and not self.is_ending:
                     self._add()
                 await self._send()
             except RetriableFailure:
@@ -115,15 +117,21 @@ class Producer:
         self._has_begun = self._has_begun_late = False
         client.cluster.new_producer_id(self._producer_id)
         for index, batch in enumerate(self._waiting):
-            self._waiting[index] = _Batch(self._sequence, batch.values)
+            self._waiting[index] = batch._replace(sequence=self._sequence)
             self._sequence += len(batch.values)
+
+    def _has_room(self) -> bool:
+        """Return whether another batch may be sent. The leader must still recognize a retry of the oldest one."""
+        since_oldest = self._batch_count - self._waiting[0].number if self._waiting else 0
+        return len(self._waiting) < self.window and since_oldest < _REMEMBERED_BATCHES
 
     def _add(self) -> None:
         draw = self.client.random
         count = 1 + draw.randrange(4)
         values = [f"{self.name}/{self._count + n}".encode() for n in range(count)]
         self._count += count
-        self._waiting.append(_Batch(self._sequence, values))
+        self._waiting.append(_Batch(self._sequence, values, self._batch_count))
+        self._batch_count += 1
         self._sequence += count
 
     async def _send(self) -> None:
