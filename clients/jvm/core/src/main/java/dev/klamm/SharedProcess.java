@@ -184,7 +184,7 @@ final class SharedProcess {
             send(id, fields);
             Map<String, Object> response = hasEnded ? ENDED : future.get(timeout.toMillis(), MILLISECONDS);
             if (response.containsKey("warnings")) {
-                Json.strings(response, "warnings").forEach(Controls::warn);
+                Json.strings(response, "warnings").forEach(Warnings::print);
             }
             return response;
         } catch (ExecutionException error) {

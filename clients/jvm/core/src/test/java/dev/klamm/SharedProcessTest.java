@@ -78,6 +78,19 @@ class SharedProcessTest {
     }
 
     @Test
+    void aWarningAboutSettingsFailsNoTest() {
+        Warnings warnings = Warnings.begin();
+        System.setProperty("klamm.failOnWarnings", "true");
+        try {
+            Options outdated = new Options().setting("zookeeper.connect", "zk:1");
+            assertTrue(printedBy(() -> pidOfNew(KLAMM, outdated, Map.of())).contains("zookeeper"));
+        } finally {
+            System.clearProperty("klamm.failOnWarnings");
+        }
+        assertTrue(warnings.end().isEmpty());
+    }
+
+    @Test
     void aProcessThatIsNotKeptEndsWithItsLastCluster() {
         Runnable endSecondKeeping = Klamm.keepProcess();
         long kept = pidOfNew(KLAMM);
