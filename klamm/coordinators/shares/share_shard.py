@@ -174,10 +174,7 @@ class ShareShard:
         self._check_exists(key)
         if any(batch.first_offset > batch.last_offset for batch in batches):
             raise KafkaError(errors.INVALID_REQUEST, "The last offset of a state batch is less than its first offset.")
-        progress = state.progress
-        if new.start_offset != _NO_OFFSET and new.start_offset >= progress.start_offset:
-            progress = new._replace(leader_epoch=progress.leader_epoch)
-        return Decision(None, [self._record(key, state, progress, batches)])
+        return Decision(None, [self._record(key, state, state.progress.merged(new), batches)])
 
     def delete(self, key: SharePartitionKey) -> Decision[None, Entry]:
         """Delete a share partition's state. It is not an error if there is none."""

@@ -43,6 +43,17 @@ class DeliveryProgress(NamedTuple):
     delivery_complete_count: int
     """The number of records after the start offset whose delivery is complete, or -1 if unknown."""
 
+    def merged(self, written: DeliveryProgress) -> DeliveryProgress:
+        """Return the progress after a write, which does not change the leader epoch.
+
+        Writes can arrive out of order. So, as in Kafka, the higher start offset wins together with its count. If the
+        start offsets are equal, the higher count wins.
+        """
+        start_offset, count = max(
+            (self.start_offset, self.delivery_complete_count), (written.start_offset, written.delivery_complete_count)
+        )
+        return DeliveryProgress(self.leader_epoch, start_offset, count)
+
 
 class ShareState:
     """A share partition's state. It changes only by applying records."""

@@ -142,6 +142,14 @@ def count_of_delivered_records(run: Run) -> None:
     state.write("a later one without a count", start_offset=14)
     state.write("neither", (20, 29, AVAILABLE, 1))
     state.write("a later one in version 0", start_offset=15, version=0)
+    state.write("a count again", start_offset=15, complete=6)
+    state.write("a lower count", start_offset=15, complete=4)
+    state.write("the same start offset without a count", start_offset=15)
+    state.write("a later one with a lower count", start_offset=16, complete=2)
+    state.initialize("without a start offset", 1, -1)
+    state.write("a count before any start offset", state_epoch=1, complete=7)
+    state.write("a lower count before any start offset", state_epoch=1, complete=3)
+    state.write("the first start offset", state_epoch=1, start_offset=0, complete=1)
 
 
 @case

@@ -13,6 +13,7 @@ from compat.kit.differential.sequences.classic import ClassicSequence
 from compat.kit.differential.sequences.consumer import ConsumerSequence
 from compat.kit.differential.sequences.sequence import RESTARTS, Difference, Restart, Sequence, Undecided
 from compat.kit.differential.sequences.share import ShareSequence
+from compat.kit.differential.sequences.share_state import ShareStateSequence
 from compat.kit.differential.sequences.sides import Servers, Side
 from compat.kit.differential.sequences.streams import StreamsSequence
 from compat.kit.differential.sequences.transactions import TransactionSequence
@@ -21,6 +22,7 @@ KINDS: Final[Mapping[str, type[Sequence]]] = {
     "classic": ClassicSequence,
     "consumer": ConsumerSequence,
     "share": ShareSequence,
+    "share-state": ShareStateSequence,
     "streams": StreamsSequence,
     "transactions": TransactionSequence,
 }

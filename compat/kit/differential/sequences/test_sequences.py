@@ -17,6 +17,7 @@ SEEDS = {
     "consumer": [0, 1, 15, 24],  # refused joins; classic members that sync while an assignment waits
     # gaps, a request behind a waiting fetch, an added partition, an old epoch, another member's record
     "share": [4, 12, 13, 15, 19, 22, 312],
+    "share-state": [0, 2, 5],  # a lower count of delivered records; a count without a start offset; version 0
     "streams": [5, 9, 17, 59, 77],  # static members that come back; two requests for a shutdown
     "transactions": [2, 3],  # a request behind a waiting Fetch
 }
@@ -24,6 +25,7 @@ SEEDS_WITH_RESTARTS = {
     "classic": [4, 5, 28],  # members that have changed their subscriptions
     "consumer": [0, 1, 2],
     "share": [0, 1, 2],
+    "share-state": [0, 1, 2],
     "streams": [0, 1, 2],
     "transactions": [1, 3, 16, 37],  # DeleteRecords before a kill; a forgotten producer; a compacted abort
 }
