@@ -1,5 +1,8 @@
 """Reads the keys of a batch's records, and rebuilds a batch with fewer records. The log cleaner decides which ones.
 
+Every batch that Produce accepts (`record_walk.py`) can be read here, with the offsets, keys and null values that
+consumers get. So offset deltas may be negative or out of order, and any negative length means null.
+
 The two loops over records have C twins, which return the same result for any input, or also raise ValueError. Neither
 loop parses values or headers: a record's declared length leads to the next record.
 """
@@ -20,13 +23,12 @@ from klamm.kproto.batch_header import (
     Batch,
 )
 from klamm.kproto.record_encoding import NO_TIMESTAMP, CorruptBatch, InvalidRecord, wrap
+from klamm.kproto.record_walk import with_exact_lengths
 from klamm.kproto.varint import VARINT, read_varint, read_varlong, write_varint
 from klamm.tuples import NamedTuple
 
 BASE_OFFSET_MAX: Final = (1 << 63) - 1 - (1 << 31)
 """The highest base offset with which every offset in a batch, and the offset after it, fits into 64 bits."""
-_NULL_LENGTH: Final = 1
-"""The varint for -1, which is the length of a null value."""
 _KEPT_ATTRIBUTES: Final = LOG_APPEND_TIME | TRANSACTIONAL | CONTROL
 
 
@@ -46,8 +48,11 @@ def read_keys(batch: Batch) -> BatchKeys:
         return _read_legacy_keys(batch)
     if not 0 <= batch.base_offset <= BASE_OFFSET_MAX:
         raise CorruptBatch(f"a batch has the invalid base offset {batch.base_offset}")
-    payload = records.payload(batch) if batch.compression else batch.view[HEADER_SIZE:].tobytes()
     try:
+        if batch.compression:  # Produce does not check the declared lengths of its records
+            payload = with_exact_lengths(records.payload(batch), batch.count)
+        else:
+            payload = batch.view[HEADER_SIZE:].tobytes()
         offsets, keys, is_tombstone = scan_keys(payload, batch.count, batch.base_offset)
     except ValueError:
         raise InvalidRecord(f"the batch at offset {batch.base_offset} has malformed records") from None
@@ -125,12 +130,12 @@ def scan_keys_in_python(data: bytes, count: int, base_offset: int) -> tuple[list
             if key_length >= 0:
                 key = data[position : position + key_length]
                 position += key_length
-            has_value_length = position < end  # the value's length follows the key, and takes at least a byte
-            if not has_value_length or offset_delta < 0:
+            value_length, position = read_varint(data, position)
+            if position > end:
                 raise ValueError("malformed record")
             offsets.append(base_offset + offset_delta)
             keys.append(key)
-            is_tombstone.append(data[position] == _NULL_LENGTH)
+            is_tombstone.append(value_length < 0)
     except (IndexError, ValueError):  # also from a varint that is cut off or too long
         raise ValueError("malformed record") from None
     if end != len(data):

@@ -12,7 +12,7 @@ from typing import Final
 from klamm import native
 from klamm.kproto.record_encoding import wrap
 from klamm.kproto.schema import RecordBytes
-from klamm.kproto.varint import ONE_BYTE, read_varint, read_varlong
+from klamm.kproto.varint import ONE_BYTE, VARINT, read_varint, read_varlong
 
 # Verdicts.
 SOUND: Final = 0
@@ -29,6 +29,7 @@ TOO_LONG: Final = 6
 """The verdict for a record that exceeds the size limit."""
 
 LENGTH_MAX: Final = (1 << 31) - 1
+_ANY_TIME: Final = (-(1 << 63), (1 << 63) - 1)
 
 Walked = tuple[int, int, int, int, int]
 """The result of validating a batch's records: (verdict, index, position, timestamp, offset delta).
@@ -130,3 +131,31 @@ def _after_headers(data: RecordBytes, at: int) -> int:
 
 
 walk: Final[Callable[..., Walked]] = native.c.walk if native.IS_ON else walk_in_python
+
+
+def with_exact_lengths(data: bytes, count: int) -> bytes:
+    """Return the records in `data`, with each declared length replaced by the size of its record's fields.
+
+    Raises ValueError if they are invalid for another reason than their lengths.
+    """
+
+    def is_valid(has_exact_lengths: bool) -> bool:
+        needs_keys = False
+        verdict, *_ = walk(data, 0, 0, count, 0, *_ANY_TIME, needs_keys, has_exact_lengths)
+        return verdict in (SOUND, OUT_OF_ORDER)
+
+    if is_valid(has_exact_lengths=True):
+        return data
+    if not is_valid(has_exact_lengths=False):
+        raise ValueError("malformed record")
+    corrected, at = bytearray(), 0
+    for _ in range(count):
+        _, attributes_at = read_varint(data, at)
+        _, at = read_varlong(data, attributes_at + 1)  # the timestamp delta
+        _, at = read_varint(data, at)  # the offset delta
+        for _field in ("key", "value"):
+            length, at = read_varint(data, at)
+            at += max(length, 0)
+        at = _after_headers(data, at)
+        corrected += VARINT[at - attributes_at] + data[attributes_at:at]
+    return bytes(corrected)

@@ -5,7 +5,6 @@
  */
 #include "native.h"
 
-#define NULL_LENGTH 1 /* the varint for -1 */
 #define GROWTH_BYTES_MAX (2 * VARLONG_BYTES_MAX) /* a copied record gets a new length and a new timestamp delta */
 
 /* Sets the error, and returns 0. */
@@ -22,22 +21,22 @@ typedef struct {
 
 static int scan_record(Reader *records, int64_t base_offset, const KeyLists *lists) {
     Reader record;
-    int64_t timestamp_delta, offset_delta, key_length;
+    int64_t timestamp_delta, offset_delta, key_length, value_length;
     if (!next_record(records, &record))
         return malformed();
     record.at++; /* the attributes */
     if (read_number(&record, 64, &timestamp_delta) != 1)
         return malformed();
-    if (read_number(&record, 32, &offset_delta) != 1 || offset_delta < 0)
+    if (read_number(&record, 32, &offset_delta) != 1 || !skip_bytes(&record, &key_length))
         return malformed();
-    if (!skip_bytes(&record, &key_length) || record.at == record.end)
+    const char *key_end = (const char *)record.at;
+    if (read_number(&record, 32, &value_length) != 1)
         return malformed();
 
-    const char *key_end = (const char *)record.at;
     PyObject *key = key_length < 0 ? Py_NewRef(Py_None) : PyBytes_FromStringAndSize(key_end - key_length, key_length);
     return append_new(lists->keys, key) &&
            append_new(lists->offsets, PyLong_FromLongLong(wrapping_add(base_offset, offset_delta))) &&
-           PyList_Append(lists->is_tombstone, *record.at == NULL_LENGTH ? Py_True : Py_False) == 0;
+           PyList_Append(lists->is_tombstone, value_length < 0 ? Py_True : Py_False) == 0;
 }
 
 static int scan_records(Reader records, int64_t count, int64_t base_offset, const KeyLists *lists) {

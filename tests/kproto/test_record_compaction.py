@@ -56,7 +56,6 @@ def test_a_rebuilt_batch_equals_one_built_from_the_kept_records():
         pytest.param(b"\x0c\0\0\0\1\1\0" * 3, id="a record too many"),
         pytest.param(b"\x0e\0\0\0\1\1\0", id="a length beyond the batch"),
         pytest.param(b"\x01\0\0\0\1\1\0", id="a negative length"),
-        pytest.param(b"\x0c\0\0\1\1\1\0", id="a negative offset delta"),
         pytest.param(b"\x0c\0\0\0\4ab", id="no value after the key"),
         pytest.param(b"\x0c\0\0\0\x7eab", id="a key beyond the record"),
         pytest.param(b"\x08\0\0\0\1" + b"\x0c\0\0\2\1\1\0", id="a value in the next record"),

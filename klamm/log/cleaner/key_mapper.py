@@ -39,7 +39,7 @@ class KeyMapper:
             check_crc(batch)
             contents = read_keys(batch)
             record_count = len(contents.keys)  # formats 0 and 1 have no count in their header
-            self._put_one_by_one(contents)
+            self._put_one_by_one(contents, last_offset)
         elif batch.is_control:
             self._transactions.apply_marker(batch)
         else:
@@ -57,13 +57,14 @@ class KeyMapper:
     def _put_batch(self, batch: Batch) -> None:
         check_crc(batch)
         contents = read_keys(batch)
-        is_wholly_dirty = batch.base_offset >= self._first_dirty_offset
+        # Produce does not check the offset deltas of an uncompressed batch, so an offset can be outside of its batch.
+        is_wholly_dirty = min(contents.offsets) >= self._first_dirty_offset
         if is_wholly_dirty and self._map.has_room_for(batch.count):
             self._map.put_all(contents.keys, contents.offsets)
         else:
-            self._put_one_by_one(contents)
+            self._put_one_by_one(contents, batch.last_offset)
 
-    def _put_one_by_one(self, contents: BatchKeys) -> None:
+    def _put_one_by_one(self, contents: BatchKeys, last_offset: int) -> None:
         """Add the keys of a batch in which the dirty range may begin, or the map may fill up."""
         for key, offset in zip(contents.keys, contents.offsets, strict=True):
             if key is None or offset < self._first_dirty_offset:
@@ -71,4 +72,4 @@ class KeyMapper:
             if not self._map.has_room_for(1):
                 raise MapFull
             self._map.put_all([key], [offset])
-            self._map.latest_offset = offset
+            self._map.latest_offset = min(offset, last_offset)  # the next pass must not skip other batches
