@@ -5,7 +5,6 @@ Clients connect to the addresses in responses, so these must point to the proxy.
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
@@ -68,7 +67,4 @@ def replace_addresses(
     """Return the size-prefixed frame with each address replaced by `local(address)`."""
     for endpoint in endpoints(response.message):
         endpoint.host, endpoint.port = local((endpoint.host, endpoint.port))
-    body = response.message.encode(response.version)
-    tail = frame[response.end :]  # keep any bytes after the body, which Kafka ignores
-    size = response.start + len(body) + len(tail)
-    return b"".join([struct.pack(">i", size), frame[: response.start], body, tail])
+    return response.encoded_in(frame)

@@ -39,6 +39,12 @@ class DecodedResponse(NamedTuple):
     start: int
     end: int
 
+    def encoded_in(self, frame: bytes | memoryview) -> bytes:
+        """Return the size-prefixed `frame`, with the changed `message` as its body."""
+        body = self.message.encode(self.version)
+        tail = frame[self.end :]  # keep any bytes after the body, which Kafka ignores
+        return b"".join([struct.pack(">i", self.start + len(body) + len(tail)), frame[: self.start], body, tail])
+
 
 class Exchange:
     """A request and its response.

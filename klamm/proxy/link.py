@@ -15,11 +15,13 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.frame import Chunks, FrameReader, SpareBuffers
+from klamm.kproto.messages.api_versions import ApiVersionsResponse
 from klamm.proxy.addresses import Address, endpoints, has_addresses, replace_addresses
 from klamm.proxy.exchange import DecodedResponse, Exchange, read_exchange
 from klamm.proxy.faults import RequestAction
 from klamm.proxy.lane import LANE_BYTES_MAX, Lane, QueueSlot
 from klamm.proxy.side import LANE, Side
+from klamm.proxy.versions import fallback_response, hide_unknown_versions
 from klamm.runtime.tasks import spawn
 
 if TYPE_CHECKING:
@@ -49,6 +51,8 @@ class LinkHost(Protocol):
     scratch: memoryview
     spares: SpareBuffers
     on_sent: Callable[[int, Chunks], None] | None
+    hides_unknown_versions: bool
+    hidden_versions: set[str]
 
     def local_address(self, link: Link, address: Address) -> Address | None:
         """Return the proxy's address for a server address, or None until `open_port` has opened it."""
@@ -225,6 +229,9 @@ class Link:
         exchange.sent_ms = host.clock.monotonic_ms()
         if host.watcher is not None or host.faults is not None:
             exchange.request_frame = data
+        if exchange.api is None and exchange.api_key == apis.API_VERSIONS and host.hides_unknown_versions:
+            self._ask_for_known_version(exchange)
+            return
         if host.faults is not None:
             host.faults.wait_if_paused(exchange.api_key, self._to_server)
             host.faults.select(self.id, self.to, exchange)
@@ -276,6 +283,8 @@ class Link:
         self._notify_response(exchange, received)
         if exchange.api is not None and has_addresses(exchange.api_key, exchange.version):
             self._replace_addresses(exchange, data)
+        elif exchange.api_key == apis.API_VERSIONS and self._host.hides_unknown_versions:
+            self._hide_unknown_versions(exchange, data)
         else:
             self._send_response(exchange, (_SIZE.pack(len(data)), data))
         if self.pending and self.pending[0].own_response is not None:
@@ -323,14 +332,39 @@ class Link:
             self._to_client.put(_SIZE.pack(len(own)), own)
         self._to_client.flush()
 
+    def _decoded_response(self, exchange: Exchange, data: bytes | memoryview) -> DecodedResponse | None:
+        try:
+            return exchange.decode_response(data)
+        except ProtocolError as error:
+            self.note(f"cannot read the response to {exchange.name} version {exchange.version}: {error}")
+            return None
+
+    # -- versions --
+
+    def _ask_for_known_version(self, exchange: Exchange) -> None:
+        exchange.own_response = fallback_response(exchange)
+        if self._host.watcher is not None:
+            self._host.watcher.on_request(self, exchange)
+        self.pending.append(exchange)
+        self._send_own_responses()
+
+    def _hide_unknown_versions(self, exchange: Exchange, data: bytes | memoryview) -> None:
+        response = self._decoded_response(exchange, data)
+        chunks: Chunks = (_SIZE.pack(len(data)), data)
+        if response is not None:
+            assert isinstance(response.message, ApiVersionsResponse)
+            if hidden := hide_unknown_versions(response.message):
+                chunks = (response.encoded_in(data),)
+            if not self._host.hidden_versions.issuperset(hidden):
+                self._host.hidden_versions.update(hidden)
+                self.note(f"unknown to the proxy, and offered only with --offer-all-versions: {', '.join(hidden)}")
+        self._send_response(exchange, chunks)
+
     # -- addresses --
 
     def _replace_addresses(self, exchange: Exchange, data: bytes | memoryview) -> None:
         chunks = (_SIZE.pack(len(data)), data)
-        try:
-            response = exchange.decode_response(data)
-        except ProtocolError as error:
-            self.note(f"cannot read the response to {exchange.name} version {exchange.version}: {error}")
+        if (response := self._decoded_response(exchange, data)) is None:
             self._send_response(exchange, chunks)
             return
         if exchange.api_key == apis.METADATA:

@@ -53,6 +53,8 @@ class Printer:
             words += self._summary(message, exchange.version, fields)
         elif exchange.is_token:
             words.append("a SASL token, hidden")
+        elif exchange.api is None and exchange.own_response is not None:
+            words.append("unknown version, so the proxy asks for an older one")
         elif exchange.api is None:
             words.append("unknown API or version, passes without being read")
         if not exchange.has_response:

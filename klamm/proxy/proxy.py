@@ -36,6 +36,7 @@ class Proxy:
     - `listen` is the proxy's bootstrap address. Port 0 picks a free port.
     - `ports` has the ports for the other nodes, on the same host. By default, free ports are used.
     - `advertise` is the host name to put into responses. The default is the host that the client connected to.
+    - `hides_unknown_versions` offers clients only the APIs and versions that the proxy can read.
     """
 
     def __init__(
@@ -51,6 +52,7 @@ class Proxy:
         names: TopicNames | None = None,
         advertise: str | None = None,
         ports: range | None = None,
+        hides_unknown_versions: bool = True,
     ) -> None:
         self.network = upstream or network
         """The `Network` through which the proxy connects to the servers."""
@@ -61,6 +63,9 @@ class Proxy:
 
         Unlike the watcher, it sees responses after fault rules have changed, delayed or dropped them.
         """
+        self.hides_unknown_versions = hides_unknown_versions
+        self.hidden_versions: set[str] = set()
+        """The descriptions of the APIs and versions that were hidden so far. Each gets only one note."""
         self.faults = faults
         self.names = names or TopicNames()
         self.scratch = memoryview(bytearray(SCRATCH_BYTES))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import socket
 import ssl
 import struct
@@ -15,8 +16,9 @@ import pytest
 from kafka import KafkaConsumer, KafkaProducer
 
 from compat.harness.waiting import eventually
-from klamm.kproto import apis
+from klamm.kproto import apis, errors
 from klamm.kproto.message_summary import TopicNames
+from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.proxy.printer import Printer
 from klamm.proxy.proxy import Proxy
@@ -167,6 +169,63 @@ async def test_what_is_not_known_here_passes(between: Between) -> None:
     assert "> Metadata v14 id 1" in shown
     assert "> Api300 v2 id 2" in shown
     assert shown.count("unknown API or version, passes without being read") == 3
+
+
+NEWER_OFFER = {
+    apis.PRODUCE: (0, 99),
+    apis.METADATA: (0, 12),
+    apis.FETCH: (98, 99),
+    apis.API_VERSIONS: (0, 9),
+    300: (0, 1),
+}
+
+
+def newer_offer(frame: bytes) -> bytes:
+    (version,) = struct.unpack_from(">h", frame, 2)
+    row = ApiVersionsResponse.ApiVersion
+    rows = [row(api_key=key, min_version=low, max_version=high) for key, (low, high) in NEWER_OFFER.items()]
+    return frame[4:8] + ApiVersionsResponse(api_keys=rows).encode(min(version, 3))
+
+
+def offered(frame: bytes, version: int) -> dict[int, tuple[int, int]]:
+    rows = ApiVersionsResponse.decode(frame[4:], version).api_keys
+    return {row.api_key: (row.min_version, row.max_version) for row in rows}
+
+
+@pytest.mark.parametrize("version", [0, 3])
+async def test_only_readable_versions_are_offered(between: Between, version: int) -> None:
+    server = Server(newer_offer)
+    await server.start()
+    proxy = await between.start(server.port)
+    ask = request(apis.API_VERSIONS, version, 1, ApiVersionsRequest().encode(version))
+    for _ in range(2):
+        (answer,) = await asked(await connected(proxy.port), ask)
+        assert offered(answer, version) == {
+            apis.PRODUCE: (0, apis.APIS[apis.PRODUCE].high),
+            apis.METADATA: (0, 12),
+            apis.API_VERSIONS: (0, apis.APIS[apis.API_VERSIONS].high),
+        }
+    (note,) = [line for line in between.shown if "--offer-all-versions" in line]
+    assert re.search(r": Produce above v\d+, Fetch, ApiVersions above v\d+, Api300$", note)
+
+
+async def test_a_client_with_a_newer_api_versions_request_is_told_to_fall_back(between: Between) -> None:
+    server = Server(newer_offer)
+    await server.start()
+    streams = await connected((await between.start(server.port)).port)
+    known = request(apis.API_VERSIONS, 0, 1)
+    first, refusal = await asked(streams, known, request(apis.API_VERSIONS, 9, 2, b"new"))
+    assert (first[:4], refusal[:6]) == (b"\0\0\0\1", struct.pack(">ih", 2, errors.UNSUPPORTED_VERSION))
+    assert offered(refusal, 0) == {apis.API_VERSIONS: (0, apis.APIS[apis.API_VERSIONS].high)}
+    assert server.seen == [known]
+
+
+async def test_all_versions_are_offered_on_request(between: Between) -> None:
+    server = Server(newer_offer)
+    await server.start()
+    streams = await connected((await between.start(server.port, hides_unknown_versions=False)).port)
+    frames = [request(apis.API_VERSIONS, 0, 1), request(apis.API_VERSIONS, 9, 2, b"new")]
+    assert await asked(streams, *frames) == [newer_offer(frame) for frame in frames]
 
 
 async def test_sasl_tokens_without_a_header_pass_and_are_not_shown(between: Between) -> None:
