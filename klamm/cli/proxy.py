@@ -34,7 +34,7 @@ _TLS = ("tls", "tls_ca", "tls_cert", "tls_key")
 _OPTIONS = {
     None: (
         "listen", "to", "advertise", "node_ports", *_TLS, "record", "record_secrets", "rules", "fault", "seed", "show",
-        "json", "ready_file",
+        "json", "ready_file", "offer_all_versions",
     ),
     "replay": ("to", *_TLS, "command_config", "json", "pace", "timeout"),
     "show": ("show", "json"),
@@ -77,6 +77,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--tls-ca", metavar="FILE", help="connect with TLS, and trust these certificates (PEM)")
     parser.add_argument("--tls-cert", metavar="FILE", help="connect with TLS, using this client certificate (PEM)")
     parser.add_argument("--tls-key", metavar="FILE", help="key of --tls-cert, if it is in another file")
+    parser.add_argument(
+        "--offer-all-versions", action="store_true", help="also offer APIs and versions that the proxy cannot read"
+    )
     parser.add_argument("--record", metavar="FILE", help="write a trace")
     parser.add_argument("--record-secrets", action="store_true", help="record SASL bytes and passwords, too")
     parser.add_argument("--rules", metavar="FILE", help="fault rules, as TOML or JSON")
@@ -250,6 +253,7 @@ async def _run_proxy(
             names=names,
             advertise=args.advertise,
             ports=args.node_ports,
+            hides_unknown_versions=not args.offer_all_versions,
         )
         with port_chosen_by("--listen"):
             await proxy.start()
