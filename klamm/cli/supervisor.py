@@ -23,6 +23,7 @@ from klamm.launch.child import NodeProcess
 from klamm.launch.directories import STATE_FILE
 from klamm.launch.plan import ClusterPlan
 from klamm.launch.runner import NodeExited, Runner
+from klamm.log.disk.staged_disk import naming_file
 from klamm.runtime.tasks import spawn
 from klamm.server.security.node_secret import node_login, secret_from
 from klamm.system import processes
@@ -165,6 +166,7 @@ class Supervisor:
                 self._report_failure(failure)
                 break
             if node.is_handed_over:
+                self._report_failure(failure)
                 self._notify()
                 self._leave_down(node)
                 break
@@ -247,7 +249,8 @@ class Supervisor:
         if self._rolling is not None:
             ready["restart"] = self._rolling.state
         if (directory := self.runner.plan.nodes[0].cluster_dir) is not None:
-            write_ready(os.path.join(directory, STATE_FILE), {"pid": os.getpid(), **ready})
+            with naming_file(path := os.path.join(directory, STATE_FILE)):
+                write_ready(path, {"pid": os.getpid(), **ready})
         self._on_change(ready, is_first)
 
     def _write(self, name: str | None, text: str) -> None:

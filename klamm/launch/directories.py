@@ -26,7 +26,7 @@ from klamm.launch.settings_sources import read_properties
 from klamm.log.dirs import meta_properties
 from klamm.log.disk.disk import LockedError, ReadOnlyDisk, RealDisk
 from klamm.log.disk.log_dir import LOCK
-from klamm.log.disk.staged_disk import StagedDisk
+from klamm.log.disk.staged_disk import StagedDisk, naming_file
 from klamm.log.log_config import is_true
 from klamm.metadata.raft.history import QuorumHistory, quorum_records
 from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterSet
@@ -387,7 +387,10 @@ def _write_settings(path: str, properties: Sequence[Property]) -> None:
     os.makedirs(os.path.dirname(path), exist_ok=True)
     lines = [f"{_HEADER}. Changes are lost at the next start.\n"]
     lines += [f"{entry.name}={escape_value(entry.value)}\n" for entry in properties]
-    with open(f"{path}.tmp", "w", encoding="utf-8", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+    with (
+        naming_file(path),
+        open(f"{path}.tmp", "w", encoding="utf-8", opener=lambda name, flags: os.open(name, flags, 0o600)) as file,
+    ):
         file.writelines(lines)
     os.replace(f"{path}.tmp", path)
 

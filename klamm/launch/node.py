@@ -9,7 +9,7 @@ import asyncio
 import errno
 import logging
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
@@ -112,7 +112,7 @@ class NodeInProcess:
         self.on_registered: Callable[[], None] = lambda: None
         """Called during startup, once the controller has registered the broker."""
         self.ended: asyncio.Future[str] = asyncio.get_running_loop().create_future()
-        self._ending: asyncio.Future[None] | None = None
+        self._ending: asyncio.Future[str | None] | None = None
         self._services: Mapping[str, HttpService] = {}
         self._context: NodeContext | None = None
         self.request_recorder: BrokerRecorder | None = None
@@ -262,6 +262,7 @@ class NodeInProcess:
                 self._context.close()
                 self._context = None
             failure = node.failed.result() if node.failed.done() else ""
+            ending: Coroutine[Any, Any, str | None]
             if is_clean and not failure:
                 ending = node.stop(awaits_successor=not self._stops_with_others)
             else:
@@ -269,9 +270,11 @@ class NodeInProcess:
             self._ending = spawn(ending, f"stop node {node.node_id}")
             self._ending.add_done_callback(partial(self._on_ended, failure))
 
-    def _on_ended(self, failure: str, ending: asyncio.Future[None]) -> None:
-        if not failure and not ending.cancelled() and (error := ending.exception()) is not None:
-            failure = f"node {self.serving.node_id} did not stop cleanly: {error!r}"
+    def _on_ended(self, failure: str, ending: asyncio.Future[str | None]) -> None:
+        if not failure and not ending.cancelled():
+            error = ending.exception()
+            if reason := ending.result() if error is None else repr(error):
+                failure = f"node {self.serving.node_id} did not stop cleanly: {reason}"
         self.ended.set_result(failure)
 
 

@@ -106,14 +106,23 @@ class Runner:
                 start.cancel()
             await asyncio.gather(*starts, return_exceptions=True)
         if self._has_controls or self.plan.seed is not None or (self.plan.spec.faults and len(self.nodes) > 1):
-            from klamm.launch.control_setup import open_port, take_control
+            await self._take_control()
 
+    async def _take_control(self) -> None:
+        from klamm.launch.control_setup import open_port, take_control
+
+        try:
             self.controlled = await take_control(
                 self.plan, self.nodes, has_controls=self._has_controls, timeout_s=self.timeout_s
             )
-            self.controlled.addresses, self.controlled.plans = self.ready, self._plans
-            if self.plan.spec.control is not False:
-                self.control_url = await open_port(self.plan, self.nodes, self.controlled, self._port)
+        except Exception:
+            for node in self.nodes:  # a node's own failure, such as a full disk, is the real cause
+                if not node.is_ready and (failure := await asyncio.shield(node.ended)):
+                    raise NodeExited(failure) from None
+            raise
+        self.controlled.addresses, self.controlled.plans = self.ready, self._plans
+        if self.plan.spec.control is not False:
+            self.control_url = await open_port(self.plan, self.nodes, self.controlled, self._port)
 
     def _plans(self) -> NodePlans:
         from klamm.launch.plan_changes import RunnerPlans
@@ -234,22 +243,21 @@ async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], 
         gc.freeze()  # modules are never freed, so the next collection can skip them
     sys.setswitchinterval(0.001)  # after each system call, the event loop can wait this long for the GIL
     try:
-        if not await runner.start_unless(stopping):
-            return 0
-        # The objects allocated so far live until exit, so exclude them from garbage collection.
-        gc.collect()
-        gc.freeze()
-        gc.set_threshold(15_000, 1, 4000)  # keeps collections short while a large value or schema is converted
-        collect_periodically(asyncio.get_running_loop().call_later)
-        on_ready()
-        stopped = asyncio.ensure_future(stopping.wait())
-        while True:
-            await _first_of(stopped, node.ended)
-            if not await runner.is_back(node, stopping):
-                break
+        if await runner.start_unless(stopping):
+            # The objects allocated so far live until exit, so exclude them from garbage collection.
+            gc.collect()
+            gc.freeze()
+            gc.set_threshold(15_000, 1, 4000)  # keeps collections short while a large value or schema is converted
+            collect_periodically(asyncio.get_running_loop().call_later)
+            on_ready()
+            stopped = asyncio.ensure_future(stopping.wait())
+            while True:
+                await _first_of(stopped, node.ended)
+                if not await runner.is_back(node, stopping):
+                    break
     finally:
         await runner.stop()
-    if node.ended.done() and (failure := node.ended.result()):  # it is pending if a control failed to start the node
+    if node.ended.done() and (failure := node.ended.result()):  # it is pending if the node has not started
         raise NodeExited(failure)
     return 0
 

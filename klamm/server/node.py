@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
+from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk.disk import RealDisk
@@ -182,6 +183,8 @@ class Node:
                 assert task is not None
                 if task.uncancel() == 0:  # otherwise the caller has cancelled startup too
                     raise StorageError(self.failed.result()) from None
+            if isinstance(error, KafkaError) and (cause := self._cause_of(error)):
+                raise StorageError(cause) from None
             raise
         finally:
             watch.end()
@@ -189,6 +192,15 @@ class Node:
         self._check_leaving(self.metadata.image)
         took_ms = self.clock.monotonic_ms() - started_ms
         log.info("started node %d on %s in %.0f ms", self.node_id, self.bootstrap_servers, took_ms)
+
+    def _cause_of(self, error: KafkaError) -> str:
+        """Return the failure behind an error in startup, or "". For example, a full disk causes NOT_CONTROLLER."""
+        if self.failed.done():
+            return self.failed.result()
+        if error.code != errors.KAFKA_STORAGE_ERROR:
+            return ""
+        offline = [directory for directory in self.log_dirs.directories if directory.failure is not None]
+        return "; ".join(f"log directory {each.path} is offline: {each.reason}" for each in offline)
 
     @contextlib.contextmanager
     def inspect(self) -> Iterator[MetadataImage]:
@@ -556,12 +568,15 @@ class Node:
         except KafkaError as error:
             log.warning("controlled shutdown failed, stopping anyway: %s", error)
 
-    async def stop(self, *, awaits_successor: bool = True) -> None:
+    async def stop(self, *, awaits_successor: bool = True) -> str:
         """Stop cleanly: close connections, write and sync all data, and mark the logs as clean.
+
+        Return why that has failed, or "". A directory that was already offline does not count as a failure.
 
         If this node leads the quorum, it waits for another voter to take over. Pass `awaits_successor=False` to skip
         that wait when the other voters are stopping too, because none of them can then become the leader.
         """
+        online = [directory for directory in self.log_dirs.directories if directory.failure is None]
         await self.leave()
         await self._stop_services()
         self._leave_cluster()
@@ -569,8 +584,11 @@ class Node:
             await self.metadata.resign()
         await self._close_listeners()
         self.metadata.close()
-        self.log_dirs.close(self.broker_epoch)
+        unclean = self.log_dirs.close(self.broker_epoch)
         log.info("stopped node %d", self.node_id)
+        if self.failed.done():
+            return self.failed.result()
+        return "; ".join(f"log directory {each.path}: {unclean[each]}" for each in online if each in unclean)
 
     async def halt(self) -> None:
         """Stop immediately without writing anything, as Kafka does when it loses its metadata.

@@ -748,11 +748,11 @@ class LogDirs(Directories):
 
     # -- shutdown --
 
-    def close(self, broker_epoch: int = UNKNOWN_BROKER_EPOCH) -> None:
+    def close(self, broker_epoch: int = UNKNOWN_BROKER_EPOCH) -> dict[LogDir, str]:
         """Shut down cleanly: wait for the threads, close all logs, write the checkpoints and release the locks.
 
-        If `load` has not finished, a directory that was shut down cleanly before keeps that status, because nothing in
-        it has changed.
+        Return the directories that are not clean afterwards, each with the reason. If `load` has not finished, a
+        directory that was shut down cleanly before keeps that status, because nothing in it has changed.
         """
         self._rounds.close()
         self._deletions.close()
@@ -766,6 +766,7 @@ class LogDirs(Directories):
                     with suppress(KafkaError):
                         log.truncation.settle()
         self.flusher.close()
+        reasons = {}
         for directory in self.directories:
             directory.on_failure = None  # nothing reacts to failures now, and threads close the logs
             try:
@@ -779,12 +780,14 @@ class LogDirs(Directories):
                 else:
                     self._restore_clean_shutdown(directory)
             except KafkaError as error:
-                _logger.error("could not close log directory %s cleanly: %s", directory.path, error.message)
+                reasons[directory] = error.message or str(error)
             except OSError as error:
-                if isinstance(failure := directory.fail(error), FileInUse):
-                    _logger.error("could not close log directory %s cleanly: %s", directory.path, failure.message)
+                reasons[directory] = directory.fail(error).message or str(error)
             finally:
                 directory.release()
+        for directory, reason in reasons.items():
+            _logger.error("could not close log directory %s cleanly: %s", directory.path, directory.reason or reason)
+        return reasons | {each: each.reason for each in self.directories if each.failure is not None}
 
     def _close_logs(self, directory: LogDir) -> None:
         """Close logs in parallel, because most of the time is spent waiting for syncs. Raises KafkaError or OSError."""

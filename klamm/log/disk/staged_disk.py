@@ -13,8 +13,8 @@ from __future__ import annotations
 import errno
 import os
 import posixpath
-from collections.abc import Callable, Collection
-from contextlib import closing, suppress
+from collections.abc import Callable, Collection, Iterator
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -171,7 +171,8 @@ class StagedDisk:
             if directory in failures:
                 continue
             try:
-                change()
+                with naming_file(path):
+                    change()
             except OSError as error:
                 if directory is None:
                     raise
@@ -323,6 +324,16 @@ class StagedDisk:
             change()
         else:
             self.stage(path, change)
+
+
+@contextmanager
+def naming_file(path: str) -> Iterator[None]:
+    """Add `path` to an OSError that names no file. For example, the error of a write to a full disk names none."""
+    try:
+        yield
+    except OSError as error:
+        error.filename = error.filename or path
+        raise
 
 
 def missing_directories(disk: Disk, path: str) -> list[str]:
