@@ -20,6 +20,8 @@ from klamm.system.collector import collector_paused
 from klamm.system.text_files import MIB, read_line
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from klamm.launch.spec import ClusterSpec
     from klamm.testing.cluster_thread import ClusterThread
 
@@ -57,11 +59,18 @@ def _serve_many(output: TextIO) -> int:
         from klamm.testing.embedding.shared import serve
 
     try:
-        serve(iter(lambda: read_line(sys.stdin.buffer), b""), output)
+        failures = serve(iter(lambda: read_line(sys.stdin.buffer), b""), output)
     except ValueError as error:
-        print(f"klamm: {error}", file=sys.stderr)
-        return 1
-    return 0
+        failures = [str(error)]
+    return _report(failures)
+
+
+def _report(failures: Sequence[str]) -> int:
+    """Print the failures, and return the exit status."""
+    with contextlib.suppress(OSError):  # the program has exited
+        for failure in failures:
+            print(f"klamm: {failure}", file=sys.stderr)
+    return 1 if failures else 0
 
 
 def _serve_one(output: TextIO) -> int:
@@ -69,7 +78,7 @@ def _serve_one(output: TextIO) -> int:
 
     with contextlib.ExitStack() as running:
         try:
-            ready = _start(parse_options(read_line(sys.stdin.buffer)), running)
+            host, ready = _start(parse_options(read_line(sys.stdin.buffer)), running)
         except START_ERRORS as error:
             failure = describe_failure(error)
             if isinstance(error, json.JSONDecodeError):
@@ -80,11 +89,11 @@ def _serve_one(output: TextIO) -> int:
         with contextlib.suppress(KeyboardInterrupt):
             while sys.stdin.buffer.readline(MIB):
                 pass
-    return 0
+    return _report(host.stop_failures)
 
 
-def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> dict[str, Any]:
-    """Start the cluster, and return the JSON object to print.
+def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> tuple[ClusterThread, dict[str, Any]]:
+    """Start the cluster, and return it with the JSON object to print.
 
     Only startup warnings go to standard error. Later warnings are available from the `report` control.
     """
@@ -106,7 +115,7 @@ def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> dict[str, Any]:
     ready = open_to_program(host)
     logging.getLogger("klamm").addHandler(logging.NullHandler())
     gc.freeze()
-    return ready
+    return host, ready
 
 
 def _stop_at_end_of_input(host: ClusterThread) -> None:

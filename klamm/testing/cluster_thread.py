@@ -105,6 +105,8 @@ class ClusterThread:
         self._error: BaseException | None = None
         self._starts: NodeStarts | None = None
         self._has_stop_timed_out = False
+        self.stop_failures: list[str] = []
+        """Why the shutdown was not clean. `stop` raises no error for that, because a test may have broken the disk."""
         self._thread = threading.Thread(target=self._run, name=THREAD_NAME, daemon=True)
         self._thread.start()
         try:
@@ -328,12 +330,19 @@ class ClusterThread:
                     await self._starts.cancel()
                 # An in-memory cluster is simply killed: its data is lost anyway, so it needs no new leaders or indexes.
                 if not self._spec.memory and not self._is_killed:
-                    try:
-                        await asyncio.wait_for(runner.stop(), stop_limit_s(self._stop_timeout_s))
-                    except TimeoutError:
-                        self._has_stop_timed_out = True
+                    await self._stop_cleanly()
         finally:
             await runner.kill()
+
+    async def _stop_cleanly(self) -> None:
+        running, limit_s = [node for node in self._runner.nodes if node.is_ready], stop_limit_s(self._stop_timeout_s)
+        try:
+            await asyncio.wait_for(self._runner.stop(), limit_s)
+        except TimeoutError:
+            self._has_stop_timed_out = True
+            self.stop_failures.append(f"the cluster did not stop cleanly within {limit_s:g} s")
+        else:
+            self.stop_failures += filter(None, [node.ended.result() for node in running if node.ended.done()])
 
     def _own_runner(self, ports: Ports, resources: contextlib.ExitStack) -> Runner:
         spec = _completed(self._spec, as_processes=self._as_processes)

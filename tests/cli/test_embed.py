@@ -79,7 +79,8 @@ def test_an_error_has_details_on_request():
 @pytest.mark.parametrize(("flags", "is_in_request"), [([], False), (["--shared"], False), (["--shared"], True)])
 @pytest.mark.parametrize(("limit", "is_killed"), [("", True), ("60000", False)])
 def test_the_program_can_allow_a_longer_stop(tmp_path, flags, is_in_request, limit, is_killed):
-    impatient = "import klamm.testing.cluster_thread as t; t.STOP_S = 0; import klamm.cli.main as m; m.main()"
+    impatient = "import klamm.testing.cluster_thread as t; t.STOP_S = 0; import klamm.cli.main as m; "
+    impatient += "raise SystemExit(m.main())"
     options, variables = {"data_dir": str(tmp_path)}, {"KLAMM_STOP_TIMEOUT_MS": limit}
     request = {"id": 1, "start": options, "environment": variables if is_in_request else {}} if flags else options
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
@@ -89,6 +90,7 @@ def test_the_program_can_allow_a_longer_stop(tmp_path, flags, is_in_request, lim
         assert "control" in [process.stdout.readline() for _ in range(1 + len(flags))][-1]
         process.communicate()
     assert (not any(tmp_path.rglob(".kafka_cleanshutdown"))) == is_killed
+    assert process.returncode == is_killed
 
 
 def test_an_invalid_stop_timeout_is_an_error():

@@ -50,8 +50,11 @@ _KEYS: Final[Mapping[str, Mapping[str, type]]] = {
 }
 
 
-def serve(lines: Iterable[bytes], output: TextIO) -> None:
-    """Respond to requests until the input ends or the process is asked to exit. Then stop all clusters."""
+def serve(lines: Iterable[bytes], output: TextIO) -> list[str]:
+    """Respond to requests until the input ends or the process is asked to exit. Then stop all clusters.
+
+    Return the reasons of all shutdowns that have failed.
+    """
     allow_waiting()
     clusters = _Clusters(output)
     clusters.send({"version": __version__})
@@ -66,6 +69,7 @@ def serve(lines: Iterable[bytes], output: TextIO) -> None:
                     clusters.handle(line)
     finally:
         clusters.stop_all()
+    return clusters.stop_failures
 
 
 def _warm_up() -> None:
@@ -190,6 +194,7 @@ class _Clusters:
         self._clusters: dict[int, _Cluster] = {}
         self._changed = threading.Condition()
         self._has_garbage = False
+        self.stop_failures: list[str] = []
         self._surroundings, self._warnings = Surroundings(), _StartupWarnings()
         logging.root.addHandler(self._warnings)
         logging.lastResort = None  # later warnings are in each cluster's report
@@ -235,6 +240,8 @@ class _Clusters:
                 cluster.serve()
         except Exception as error:
             last = {"error": f"klamm has failed: {error!r}", "warnings": [traceback.format_exc().rstrip()]}
+        if cluster.host is not None:
+            self.stop_failures += cluster.host.stop_failures
         cluster.host = None
         with self._changed:
             del self._clusters[number]
