@@ -46,10 +46,10 @@ class _Content:
         self.writes = [(position, data[: size - position]) for position, data in self.writes if position < size]
         self.kept, self.size = min(self.kept, size), size
 
-    def read(self, real: File | None, start: int, size: int) -> bytes:
+    def read(self, disk: Disk, start: int, size: int) -> bytes:
         end = min(start + size, self.size)
         real_size = min(end, self.kept) - start
-        kept = real.pread(real_size, start) if real is not None and real_size > 0 else b""
+        kept = disk.read_part(self.source, start, real_size) if self.source is not None and real_size > 0 else b""
         result = kept.ljust(end - start, b"\0")
         if not self.writes:
             return result
@@ -62,12 +62,16 @@ class _Content:
 
 
 class _StagedFile:
-    """An open file of a `StagedDisk`. Close it before `commit`."""
+    """An open file of a `StagedDisk`. Close it before `commit`.
+
+    Each read opens the real file again. Recovery keeps all segments open, and could exceed the descriptor limit.
+    """
 
     def __init__(self, path: str, content: _Content, staged: StagedDisk) -> None:
         self.path = path
         self._content, self._staged = content, staged
-        self._real = None if content.source is None else staged.disk.open(content.source)
+        if content.source is not None:
+            staged.disk.open(content.source).close()  # a missing permission must show before the commit
 
     def _stage(self, change: Callable[[File], None]) -> None:
         disk, path = self._staged.disk, self._content.path
@@ -89,7 +93,7 @@ class _StagedFile:
         self._content.write(copy, position)
 
     def pread(self, size: int, position: int) -> bytes:
-        return self._content.read(self._real, position, size)
+        return self._content.read(self._staged.disk, position, size)
 
     def truncate(self, size: int) -> None:
         self._stage(lambda file: file.truncate(size))
@@ -107,8 +111,7 @@ class _StagedFile:
         return memoryview(self.pread(self.size(), 0))
 
     def close(self) -> None:
-        if self._real is not None:
-            self._real.close()
+        pass
 
 
 class _NewLock:

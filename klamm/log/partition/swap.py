@@ -41,16 +41,14 @@ def finish_swaps(disk: Disk, directory: str, names: list[str]) -> list[str]:
     if not any(name.endswith((CLEANED_SUFFIX, SWAP_SUFFIX)) for name in names):
         return names
     cleaned = [name for name in names if name.endswith(CLEANED_SUFFIX)]
-    first_cleaned = min([_offset(name) for name in cleaned], default=1 << 63)
-    swaps = [name for name in names if name.endswith(SWAP_SUFFIX)]
+    swaps = swaps_to_finish(names)
     # Remove the .swap files first: once no .cleaned file is left, a .swap file means that the swap must be finished.
-    for name in [name for name in swaps if _offset(name) >= first_cleaned] + cleaned:
+    for name in [name for name in names if name.endswith(SWAP_SUFFIX) and name not in swaps] + cleaned:
         _logger.info("removed %s/%s, as its compaction was interrupted", directory, name)
         if name.endswith(SWAP_SUFFIX):
             disk.remove(f"{directory}/{name}")
         else:
             remove_unless_busy(disk, f"{directory}/{name}")  # otherwise the next pass removes it
-    swaps = [name for name in swaps if _offset(name) < first_cleaned]
     _remove_replaced(disk, directory, [name for name in swaps if name.endswith(_LOG_SWAP)])
     # Rename the log last: as long as it is a .swap file, all of this can be repeated.
     for name in sorted(swaps, key=lambda name: (name.endswith(_LOG_SWAP), name)):
@@ -58,6 +56,12 @@ def finish_swaps(disk: Disk, directory: str, names: list[str]) -> list[str]:
         disk.rename(f"{directory}/{name}", f"{directory}/{name[: -len(SWAP_SUFFIX)]}")
     disk.fsync_directory(directory)
     return disk.list_directory(directory)
+
+
+def swaps_to_finish(names: list[str]) -> list[str]:
+    """Return the `.swap` files that `finish_swaps` puts in place, instead of removing them."""
+    first_cleaned = min([_offset(name) for name in names if name.endswith(CLEANED_SUFFIX)], default=1 << 63)
+    return [name for name in names if name.endswith(SWAP_SUFFIX) and _offset(name) < first_cleaned]
 
 
 def swap_in(log: PartitionLog, base_offset: int, size: int, suffixes: list[str], old: list[LogSegment]) -> list[str]:

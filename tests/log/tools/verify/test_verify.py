@@ -347,6 +347,17 @@ def test_a_snapshot_may_be_at_an_empty_segment_after_a_gap(data: Path) -> None:
     assert bad(data) == []
 
 
+def test_a_trial_startup_predicts_nothing_if_it_would_replace_a_segment(data: Path) -> None:
+    first = logs(data)[0]
+    swap = first.with_name(f"{first.name}.swap")
+    swap.write_bytes(first.read_bytes())
+    flip(first, 70)
+    assert any("finishes an interrupted compaction" in finding.recovery for finding in bad(data))
+    first.with_name(f"{first.stem}.index.cleaned").touch()  # now startup undoes the swap
+    assert not any("finishes an interrupted compaction" in finding.recovery for finding in bad(data))
+    assert swap.exists()
+
+
 def test_a_trial_startup_does_not_keep_the_segments_open(data: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (data / ".kafka_cleanshutdown").unlink()
     (data / "recovery-point-offset-checkpoint").unlink()
