@@ -233,7 +233,7 @@ class ControlledCluster:
     def new_call(self, timeout_s: float) -> ControlCall:
         return ControlCall(self, timeout_s)
 
-    async def run_on_running_brokers(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
+    async def run_unless_paused(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
         """Run a function inside each broker that serves clients, and return the results.
 
         That includes isolated brokers. Those that are down or paused are skipped.
@@ -243,7 +243,7 @@ class ControlledCluster:
         )
 
     async def run_even_if_paused(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
-        """Like `run_on_running_brokers`, but also in paused brokers. The function must not affect any request."""
+        """Like `run_unless_paused`, but also in paused brokers. The function must not affect any request."""
         return await self._run_on(self.brokers, function, arguments)
 
     async def _run_on(
@@ -262,7 +262,7 @@ class ControlledCluster:
         The function replaces any earlier function that was registered under the same `key`.
         """
         self.repeated[key] = function, arguments
-        await self.run_on_running_brokers(function, *arguments)
+        await self.run_unless_paused(function, *arguments)
 
     async def announce_disturbed(self) -> None:
         """Tell the brokers which nodes the controls' operations must avoid."""
@@ -383,7 +383,7 @@ class ControlCall:
         return self._deadline_ms - self.cluster.clock.monotonic_ms()
 
     @property
-    def running(self) -> list[ControlledNode]:
+    def started(self) -> list[ControlledNode]:
         return [node for node in self.cluster.nodes.values() if node.is_ready]
 
     @property

@@ -128,7 +128,7 @@ async def _create_seed(cluster: ControlledCluster, seed: Seed, timeout_s: float)
     from klamm.control.topic_data.seeding import create_seed
 
     cluster.seed, call = seed, cluster.new_call(timeout_s)
-    if not any(node.serving.is_broker for node in call.running):
+    if not any(node.serving.is_broker for node in call.started):
         log.info("this node is only a controller: it leaves the declared topics to the brokers")
         return
     try:

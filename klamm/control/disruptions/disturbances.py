@@ -125,10 +125,10 @@ async def _return(cluster: ControlledCluster, node: ControlledNode, disturbance:
 async def _is_behind(call: ControlCall, node: ControlledNode) -> bool:
     """Return whether another node has newer metadata, or may have it. Paused and isolated nodes count too."""
     cluster = call.cluster
-    has_stopped_node = len(call.running) < len(cluster.nodes)
+    has_stopped_node = len(call.started) < len(cluster.nodes)
     if has_stopped_node and not call.available and not cluster.has_quorum():
         return True
-    offsets = [await call.run_on(each, metadata_offset) for each in call.running]
+    offsets = [await call.run_on(each, metadata_offset) for each in call.started]
     return await call.run_on(node, metadata_offset) < max(offsets, default=0)
 
 

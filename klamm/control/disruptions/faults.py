@@ -121,7 +121,7 @@ async def _await_next_fetch(call: ControlCall, rule: Rule) -> None:
         if not rule.matched and clock.monotonic_ms() < deadline_ms:
             raise NotYet("no follower has fetched")
 
-    if any(await call.cluster.run_on_running_brokers(_is_following, rule)):
+    if any(await call.cluster.run_unless_paused(_is_following, rule)):
         await call.retry(attempt)
 
 
@@ -196,7 +196,7 @@ async def adopt(cluster: ControlledCluster, given: Sequence[StartupRule]) -> Non
         except ControlError as error:
             raise RuleError(error.message) from None
         ledger.add(rule)
-    for counts in await cluster.run_on_running_brokers(_rule_counts):  # clients can connect before all nodes are ready
+    for counts in await cluster.run_unless_paused(_rule_counts):  # clients can connect before all nodes are ready
         for rule, (matched, applied) in zip(ledger.active, counts, strict=False):
             rule.matched, rule.applied = rule.matched + matched, rule.applied + applied
     await ledger.install(cluster)
@@ -289,7 +289,7 @@ class FaultLedger:
         cluster.repeated.pop("faults", None)
         cluster.repeated = {"faults": (_install_rules, (self.active, os.getpid())), **cluster.repeated}
         cluster.on_rules()
-        are_copies = await cluster.run_on_running_brokers(_install_rules, self.active, os.getpid())
+        are_copies = await cluster.run_unless_paused(_install_rules, self.active, os.getpid())
         if any(are_copies) or (not are_copies and cluster.may_have_children):
             for node in cluster.brokers:
                 if node.serving.node_id not in self._counting:

@@ -46,7 +46,7 @@ async def expire_sessions(call: ControlCall, *, user: str, client_id: str) -> re
     for node in call.cluster.brokers:
         if call.cluster.state_of(node) == "paused":
             call.warnings.append(f"expire_sessions has left out broker {node.serving.node_id}, which is paused")
-    count = sum(await call.cluster.run_on_running_brokers(_expire_matching, user, client_id))
+    count = sum(await call.cluster.run_unless_paused(_expire_matching, user, client_id))
     if not count:
         names = sorted({f"{each.identity.principal} from {each.client_id}" for each in await _sessions(call)})
         existing = f"the sessions are: {'; '.join(names[:_SHOWN_MAX])}" if names else "no client is logged in"
@@ -71,7 +71,7 @@ async def expire_tokens(call: ControlCall, *, user: str) -> results.ExpiredToken
         expiries[user] = expiry._replace(digests=expiry.digests | earlier.digests)
         call.cluster.repeated[_KEY] = _resume_expiries, (list(expiries.values()),)
         call.cluster.on_reset[_KEY] = _forget_expiries
-    counts = await call.cluster.run_on_running_brokers(_expire_with_tokens, user, list(expiries.values()))
+    counts = await call.cluster.run_unless_paused(_expire_with_tokens, user, list(expiries.values()))
     return {"sessions": sum(counts), "delegation_tokens": removed}
 
 
@@ -90,7 +90,7 @@ async def _mechanisms(call: ControlCall) -> list[str]:
 
 
 async def _sessions(call: ControlCall) -> list[Session]:
-    return [each for of_broker in await call.cluster.run_on_running_brokers(_list_sessions) for each in of_broker]
+    return [each for of_broker in await call.cluster.run_unless_paused(_list_sessions) for each in of_broker]
 
 
 async def _next_expiry(call: ControlCall, user: str) -> TokenExpiry:
@@ -129,7 +129,7 @@ async def _remove_delegation_tokens(call: ControlCall, user: str) -> int:
 async def _forget_expiries(call: ControlCall) -> None:
     call.cluster.singleton(_Expiries).by_user.clear()
     call.cluster.repeated.pop(_KEY, None)
-    await call.cluster.run_on_running_brokers(_resume_expiries, [])
+    await call.cluster.run_unless_paused(_resume_expiries, [])
 
 
 # -- inside a node --

@@ -81,12 +81,12 @@ async def _relocate(call: ControlCall, chosen: ControlledNode) -> results.NodeSt
 
 
 async def outage(call: ControlCall) -> results.ChangedNodes:
-    if not (running := call.running):
+    if not (started := call.started):
         raise ControlError(CONFLICT, "no node is running: end_outage starts them again")
     await call.cluster.singleton(NodeStarts).cancel()
-    await call.cluster.kill_nodes(running)
-    call.cluster.singleton(Outage).begin(call.cluster, running)
-    return {"nodes": [each.serving.node_id for each in running]}
+    await call.cluster.kill_nodes(started)
+    call.cluster.singleton(Outage).begin(call.cluster, started)
+    return {"nodes": [each.serving.node_id for each in started]}
 
 
 async def end_outage(call: ControlCall) -> results.ChangedNodes:
@@ -110,7 +110,7 @@ async def _start_together(call: ControlCall, nodes: Sequence[ControlledNode]) ->
     call.waits_for("the nodes do not serve yet. They keep starting, and end_outage waits for them again")
     await _start(call, nodes, "a node", outlasted=call.hard_limit)
     state.starting = ()
-    if len(call.running) == len(cluster.nodes):  # a stopped node may have the only replica
+    if len(call.started) == len(cluster.nodes):  # a stopped node may have the only replica
         await call.retry(lambda: call.run_on_brokers(_check_leaders))
     await call.retry(lambda: call.run_on_brokers(check_loaded))
 

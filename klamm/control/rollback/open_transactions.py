@@ -33,7 +33,7 @@ async def drain_transactions(call: ControlCall, limit_ms: float, max_age_ms: flo
     deadline_ms = clock.monotonic_ms() + limit_ms
 
     async def attempt() -> None:
-        for ages_ms in await call.cluster.run_on_running_brokers(_pause_transactions):
+        for ages_ms in await call.cluster.run_unless_paused(_pause_transactions):
             for name, age_ms in ages_ms.items():
                 has_producer = not name.startswith(TRANSACTIONAL_ID_PREFIX)
                 if has_producer and age_ms < max_age_ms and clock.monotonic_ms() < deadline_ms:
@@ -47,7 +47,7 @@ async def abort_transactions(call: ControlCall) -> set[str]:
 
     Returns the transactional ids of the aborted ones.
     """
-    aborted = {name for ages_ms in await call.cluster.run_on_running_brokers(_pause_transactions) for name in ages_ms}
+    aborted = {name for ages_ms in await call.cluster.run_unless_paused(_pause_transactions) for name in ages_ms}
     await call.retry(lambda: call.run_on_brokers(_abort_transactions))
     return aborted
 

@@ -148,7 +148,7 @@ async def _replace_topics(call: ControlCall, seed: Seed) -> set[str]:
     """
     counts = {topic.name: max(topic.partitions, 0) for topic in seed.topics}
     await call.retry(partial(remember_topics, call, counts))
-    await call.cluster.run_on_running_brokers(sequences.watch_sequences)
+    await call.cluster.run_unless_paused(sequences.watch_sequences)
     deleted: set[str] = set()
 
     async def delete() -> None:
@@ -159,7 +159,7 @@ async def _replace_topics(call: ControlCall, seed: Seed) -> set[str]:
     await call.retry(delete)
     call.cluster.singleton(DeletedTopics).names.update(deleted)
     await call.wait_for_metadata()
-    last_sequences = sequences.merged(await call.cluster.run_on_running_brokers(sequences.read_sequences))
+    last_sequences = sequences.merged(await call.cluster.run_unless_paused(sequences.read_sequences))
     await create_seed(Seed(seed.topics), call)
     await sequences.carry_over(call, last_sequences, {})
     return deleted

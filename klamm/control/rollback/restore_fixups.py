@@ -191,7 +191,7 @@ def _replace(name: str, transaction: Transaction, shard: TransactionShard) -> De
 
 async def fence_members(call: ControlCall) -> None:
     """Reject the commits of the current members from now on, also on the restored brokers, until they have rejoined."""
-    members = await call.cluster.run_on_running_brokers(group_timers.members)
+    members = await call.cluster.run_unless_paused(group_timers.members)
     await fence_commits(call, [member for of_broker in members for member in of_broker])
 
 
@@ -218,7 +218,7 @@ class FormerMembers:
         intervals_ms: dict[MemberKey, float] = {}
         topics: dict[str, int] = {}
         groups: set[str] = set()
-        await call.retry(lambda: call.cluster.run_on_running_brokers(check_loaded))
+        await call.retry(lambda: call.cluster.run_unless_paused(check_loaded))
         for node in call.cluster.available_brokers:
             groups |= await call.run_on(node, _groups)
             intervals_ms |= await call.run_on(node, _intervals_ms)

@@ -162,7 +162,7 @@ async def carry_over(call: ControlCall, sequences: ByTopic, restored_offsets: Ma
     }
     missing = {name: topic for name, topic in sequences.items() if name not in topic_ids}
     await call.cluster.repeat("sequences", _carry, _Carried(existing, restored_offsets, call.cluster.clock.time_ms()))
-    await call.cluster.run_on_running_brokers(_await_topics, _newest(missing))
+    await call.cluster.run_unless_paused(_await_topics, _newest(missing))
 
 
 def _newest(entries: dict[K, V]) -> dict[K, V]:

@@ -202,7 +202,7 @@ async def _end_all(
     call: ControlCall, nodes: Sequence[NodeInMemory], connections: ClientConnections
 ) -> restore_fixups.StateBeforeRestore:
     """Kill all nodes, and return their last state."""
-    watchers: list[sequences.BrokerSequences] = await call.cluster.run_on_running_brokers(sequences.watcher)
+    watchers: list[sequences.BrokerSequences] = await call.cluster.run_unless_paused(sequences.watcher)
 
     async def attempt() -> dict[str, Transaction]:
         _check_transactions(nodes)

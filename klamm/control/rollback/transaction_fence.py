@@ -88,7 +88,7 @@ class FencedTransactions:
 
     async def _change(self, state: FenceState) -> None:
         self._cluster.repeated[_KEY] = _change, (state,)
-        for seen in await self._cluster.run_on_running_brokers(_change, state):
+        for seen in await self._cluster.run_unless_paused(_change, state):
             self._seen.begun.update(seen.begun)
             self._seen.rejected.update(seen.rejected)
 

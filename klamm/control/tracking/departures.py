@@ -49,7 +49,7 @@ async def unasked_departures(
     for group_id, event in _unreplaced(events).items():
         if event["time"] <= since_ms:
             continue
-        topics = set[str]().union(*await cluster.run_on_running_brokers(former_topics, group_id))
+        topics = set[str]().union(*await cluster.run_unless_paused(former_topics, group_id))
         if group_id in awaited_groups or topics & input_topics:
             unasked.append(event)
     return unasked

@@ -105,7 +105,7 @@ async def _forget(call: ControlCall) -> None:
     timeline.reset_ms = call.cluster.clock.time_ms()
     for rows in call.cluster.singleton(_SavedRows).rows.values():
         rows.clear()
-    await call.cluster.run_on_running_brokers(_clear_report)
+    await call.cluster.run_unless_paused(_clear_report)
 
 
 def issuer_refused(cluster: ControlledCluster, request: Request, response: Response) -> None:

@@ -448,7 +448,7 @@ async def _may_not_have_read(call: ControlCall, caught_up: _CaughtUp) -> bool:
     """Return False if a group's offsets prove that it has read a record, which saves decoding the request log."""
     if caught_up.is_share or not caught_up.advanced:  # the broker chooses a share group's start offset by itself
         return True
-    return any(await call.cluster.run_on_running_brokers(has_looked_up_end, set(caught_up.advanced)))
+    return any(await call.cluster.run_unless_paused(has_looked_up_end, set(caught_up.advanced)))
 
 
 async def _check_lag(
