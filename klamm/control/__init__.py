@@ -2,6 +2,7 @@
 
 A control runs in the event loop that started the nodes, so it keeps working while a node is down. It has two sides:
 - Outside the nodes, a coroutine gets a `ControlCall` (`call.py`), which has the cluster and the deadline.
+  That module explains a node's states, and what a control may do in each.
 - Inside a node, `call.run_on(node, function, ...)` runs a function that gets a `NodeContext` (`node_context.py`). The
   node can be in a child process, so the function's arguments and result must be picklable.
 

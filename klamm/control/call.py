@@ -1,4 +1,25 @@
-"""The side of a control that runs outside the nodes: `ControlledCluster`, and one `ControlCall` on it."""
+"""The side of a control that runs outside the nodes: `ControlledCluster`, and one `ControlCall` on it.
+
+A node's state (`ControlledCluster.state_of`) decides what a control may do with it:
+
+- *running*: anything. Only such a node is *available*, which means that controls can rely on its metadata.
+- *isolated*: it serves clients, but cannot reach other nodes. A control may read or change what the broker keeps in
+  memory, such as fault rules, but must not use it for Kafka requests or wait for its metadata.
+- *returning*: like isolated, from the end of a pause or an isolation until the node has caught up.
+- *paused*: it serves nobody, as after SIGSTOP. A control may only use what it has recorded, such as group events.
+- *stopped*: nothing. A call into it raises KafkaError BROKER_NOT_AVAILABLE.
+
+These select nodes by their state:
+
+                                            running   isolated, returning   paused
+    call.available, call.brokers            yes       no                    no
+    call.run_on_brokers, run_on_any_broker  yes       no                    no
+    cluster.run_unless_paused               yes       yes                   no
+    cluster.run_even_if_paused              yes       yes                   yes
+    call.started                            yes       yes                   yes
+
+A change that stopped and paused brokers must get too goes through `cluster.repeat`, which runs it when they are back.
+"""
 
 from __future__ import annotations
 
@@ -193,7 +214,6 @@ class ControlledCluster:
         return "running" if disturbance is None else disturbance.state
 
     def is_available(self, node: ControlledNode) -> bool:
-        """Return whether controls can rely on a node: it is running, and neither paused nor isolated."""
         return self.state_of(node) == "running"
 
     @property
@@ -234,10 +254,7 @@ class ControlledCluster:
         return ControlCall(self, timeout_s)
 
     async def run_unless_paused(self, function: Callable[..., Any], *arguments: Any) -> list[Any]:
-        """Run a function inside each broker that serves clients, and return the results.
-
-        That includes isolated brokers. Those that are down or paused are skipped.
-        """
+        """Run a function inside each broker that serves clients. Return the results of those without a KafkaError."""
         return await self._run_on(
             [each for each in self.brokers if self.state_of(each) != "paused"], function, arguments
         )
@@ -388,7 +405,6 @@ class ControlCall:
 
     @property
     def available(self) -> list[ControlledNode]:
-        """The running nodes, without those that are paused or isolated."""
         return [node for node in self.cluster.nodes.values() if self.cluster.is_available(node)]
 
     @property

@@ -1,7 +1,6 @@
 """The actions `pause`, `resume`, `isolate` and `rejoin` of the `node` control.
 
-A paused or isolated node is *disturbed*: it runs, but its metadata is old. Other controls treat it like a node that is
-down, until it has caught up again. They only read what it has recorded, such as its request log.
+A paused or isolated node is *disturbed* until it has caught up again. `call.py` says what controls may do with it.
 """
 
 from __future__ import annotations
