@@ -34,7 +34,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING, Final
 
-FORM: Final = 21
+FORM: Final = 22
 """The version of the C extension. A build with a different version is ignored.
 
 Increase it here and in `module.c` whenever the C code changes.

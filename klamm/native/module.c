@@ -1,7 +1,7 @@
 /* The module `klamm.native._native`. `_native.pyi` has the signatures. */
 #include "native.h"
 
-#define FORM 21 /* as in __init__.py */
+#define FORM 22 /* as in __init__.py */
 #define FUNCTION(name) {#name, (PyCFunction)(void (*)(void))native_##name, METH_FASTCALL, NULL}
 
 static PyMethodDef methods[] = {

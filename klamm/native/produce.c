@@ -6,6 +6,8 @@
  */
 #include "native.h"
 
+#define ALL_DONE (-1) /* as in server/network/connection.py */
+
 enum { PRODUCE_KEY = 0 };
 enum { ZSTD_SINCE = 7, FLEXIBLE_SINCE = 9, ADDS_SINCE = 12, TOPIC_IDS_SINCE = 13, ACKS_ALL = -1 };
 
@@ -359,7 +361,7 @@ PyObject *native_serve_produce(PyObject *Py_UNUSED(module), PyObject *const *arg
         hand_over(&serving, &responses, arguments[3]);
     int is_done = frames.at == frames.end && (responses.at == responses.end || serving.ends) && !serving.has_woken;
     Py_XDECREF(serving.ends);
-    Py_ssize_t position = is_done ? -1 : frames.at - (uint8_t *)data.buf;
+    Py_ssize_t position = is_done ? ALL_DONE : frames.at - (uint8_t *)data.buf;
     PyMem_Free(memory);
     PyBuffer_Release(&data);
     return PyErr_Occurred() ? NULL : PyLong_FromSsize_t(position);

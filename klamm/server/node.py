@@ -118,7 +118,8 @@ class Node:
         self._listeners: NodeListeners | None = None
         self._is_broker, self._is_controller = config.is_broker, config.is_controller
         self._has_metadata = self._has_left = False
-        self._lost: LostData | None = None
+        self._lost: LostData
+        """A broker's checks for lost data. They exist only during startup."""
         self._services: list[Service] = []
         self._started: list[Service] = []
         self._registrar: ControllerRegistrar | None = None
@@ -333,7 +334,8 @@ class Node:
             self.broker, self.runtime.watched(self._network), read_done
         )
         self._services = self._new_services(self._listeners)
-        self._lost = LostData(self.broker) if self._is_broker else None
+        if self._is_broker:
+            self._lost = LostData(self.broker)
         return self._listeners
 
     def _check(self, *, has_all_metadata: bool) -> DirectoryScan | None:
@@ -343,7 +345,7 @@ class Node:
         """
         assert self._listeners is not None
         self._listeners.check_controller_security(has_all_metadata=has_all_metadata)
-        if self._lost is None:
+        if not self._is_broker:
             return None
         if not self.metadata.is_alone:
             self._lost.accept_if_new()
@@ -353,9 +355,9 @@ class Node:
         if (reason := unsupported_level(self.metadata.image.features)) is not None:
             raise StorageError(f"{reason}. Use the release that has written the data, or another directory")
         self._listeners.check_broker_security()
-        return self._check_partitions(self._lost)
+        return self._check_partitions()
 
-    def _check_partitions(self, lost: LostData) -> DirectoryScan:
+    def _check_partitions(self) -> DirectoryScan:
         """Compare the partition directories with the complete metadata."""
         image, node_id = self.metadata.image, self.node_id
 
@@ -369,7 +371,7 @@ class Node:
             return registration.directory(node_id)
 
         scan = self.log_dirs.scan_directories(belongs)
-        lost.check(scan)
+        self._lost.check(scan)
         return scan
 
     def _duplicates_loader(self, scan: DirectoryScan) -> LogLoader | None:
@@ -385,7 +387,6 @@ class Node:
     # --- starting
 
     async def _start_on(self, scan: DirectoryScan | None) -> None:
-        lost, self._lost = self._lost, None
         if scan is not None:
             await self._load(scan, self.metadata.image)
         await self.metadata.start()
@@ -396,18 +397,19 @@ class Node:
                 from klamm.server.controller_registrar import ControllerRegistrar
 
                 self._registrar = ControllerRegistrar(self.metadata, self.broker.controller, self.clock)
-        if lost is not None and scan is None:
+        if self._is_broker and scan is None:  # it needs the other nodes' metadata for its checks
             await self.metadata.caught_up()
             assert self._listeners is not None
             self._listeners.check_broker_security()
-            image, scan = self.metadata.image, self._check_partitions(lost)
+            image, scan = self.metadata.image, self._check_partitions()
             await self._accept(scan)
             await self._load(scan, image)
-        if lost is not None:
-            await self._register(lost)
+        if self._is_broker:
+            await self._register()
         await self._start_services()
-        if lost is not None:
-            lost.finish()
+        if self._is_broker:
+            self._lost.finish()
+            del self._lost
 
     def _new_services(self, listeners: NodeListeners) -> list[Service]:
         """Create this node's services, in startup order."""
@@ -447,7 +449,7 @@ class Node:
         for service in self._services:
             await service.open()
 
-    async def _register(self, lost: LostData) -> None:
+    async def _register(self) -> None:
         lifecycle = self.broker.lifecycle
         assert self._listeners is not None and lifecycle is not None
         addresses = await self._listeners.bind_for_clients()
@@ -456,8 +458,8 @@ class Node:
         self._on_registered()
         # Until the broker has read its own registration, the metadata may describe it as it was before a crash.
         await self.metadata.reached(lifecycle.broker_epoch)
-        await lost.report(lifecycle)
-        lost.settle()
+        await self._lost.report(lifecycle)
+        self._lost.settle()
         self.bootstrap_servers = address_text(addresses[0].host, addresses[0].port)
 
     async def _load(self, scan: DirectoryScan, image: MetadataImage) -> None:

@@ -82,6 +82,11 @@ _SHORT_READ_BYTES: Final = 8192
 
 No check is needed, because serving this many bytes takes well under a millisecond.
 """
+# `serve_produce` returns the position of the first frame that it has left to Python. Two results are special:
+_DECLINED: Final = 0
+"""No request was served."""
+_ALL_DONE: Final = -1
+"""All requests were served, and nothing is left to send or wake. C twin: ALL_DONE in native/produce.c."""
 _BATCH_BYTES, _BATCH_CHUNKS = 256 * 1024, 256
 """How much output may accumulate while a pipeline is served, before it is written to the transport."""
 _SESSION: Final = struct.Struct(">ii")
@@ -253,14 +258,13 @@ class Connection(Stream):
                 received = frames.received(nbytes)
             else:
                 end = frames.join(nbytes) if frames.tail else nbytes
-                # The number of bytes served, or a negative number if all are served and the responses are sent too.
-                served = native.c.serve_produce(self.shortcut, self._scratch, end, self._out)
-                if served != 0 and nbytes > _SHORT_READ_BYTES and self._hooks.is_turn_over():
+                position = native.c.serve_produce(self.shortcut, self._scratch, end, self._out)
+                if position != _DECLINED and nbytes > _SHORT_READ_BYTES and self._hooks.is_turn_over():
                     self.pause(_ORDER)  # otherwise the event loop would keep reading this connection
                     self._serve_later()
-                if served < 0:
+                if position == _ALL_DONE:
                     return
-                received = frames.split(served, end)
+                received = frames.split(position, end)
             if self.on_requests is not None:
                 self.on_requests(received)
             for frame in received:
