@@ -71,9 +71,9 @@ async def restart_during(world, change):
     """Restart broker 4, and run `change` between the recovery of its logs and its registration."""
     register = Node._register
 
-    async def register_later(node, lost):
+    async def register_later(node):
         await world.cluster.loop.harness.spawn(change())
-        await register(node, lost)
+        await register(node)
 
     await world.machines[4].stop()
     with mock.patch.object(Node, "_register", register_later):
