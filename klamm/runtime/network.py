@@ -98,13 +98,14 @@ class TcpNetwork:
         is_serving: bool = True,
         tls: TlsContext | None = None,
     ) -> Listening:
+        taken: list[int] = []
         if (port_map := self.port_map or CURRENT.port_map) is None:
-            sockets = await bind(host, port, is_shared=port in self.held_ports)
+            sockets = await bind(host, port, is_shared=port in self.held_ports, on_in_use=taken.append)
             port = port_of(sockets[0])
         else:
             port, sockets = port_map.sockets(port)
         listening = TcpListening(sockets, factory, self.backlog, tls)
-        listening.port = port
+        listening.port, listening.is_ipv6_taken = port, bool(taken)
         if is_serving:
             try:
                 await listening.serve()

@@ -91,13 +91,16 @@ def seen_from(listening_host: str, address: str) -> str:
     return _IPV4_LOOPBACK if address == _IPV6_LOOPBACK and listening_host == _IPV4_LOOPBACK else address
 
 
-async def bind(host: str, port: int, *, is_shared: bool = False) -> list[socket.socket]:
+async def bind(
+    host: str, port: int, *, is_shared: bool = False, on_in_use: Callable[[int], None] | None = None
+) -> list[socket.socket]:
     """Bind one socket to each address of `host`. All sockets get the same port, even if `port` is 0. Raises OSError.
 
-    If `is_shared` is set, other sockets that are shared too can bind the same port.
+    If `is_shared` is set, other sockets that are shared too can bind the same port. For `on_in_use`, see
+    `bind_loopback`.
     """
     if host in LOOPBACK_HOSTS and not isinstance(host, ExactHost):
-        return bind_loopback(port, is_shared=is_shared, on_in_use=_warn_of_other_program)
+        return bind_loopback(port, is_shared=is_shared, on_in_use=on_in_use)
     if host in _ANY_ADDRESS and not isinstance(host, ExactHost):
         return bind_host(host, port, is_shared=is_shared)
     try:
@@ -245,6 +248,8 @@ class TcpListening:
         tls: Callable[[], ssl.SSLContext] | None = None,
     ) -> None:
         self.port: int = sockets[0].getsockname()[1]
+        self.is_ipv6_taken = False
+        """Whether another program has the port on ::1. Only `serve` warns of that, and so a mere check does not."""
         self._sockets = sockets
         self._factory = factory
         self._tls = None
@@ -276,9 +281,11 @@ class TcpListening:
             except OSError as error:  # two processes can bind a port until one of them listens
                 if listening is self._sockets[0] or listening.getsockname()[0] != _IPV6_LOOPBACK:
                     raise cannot_listen(listening.getsockname(), error) from None
-                _warn_of_other_program(self.port)
+                self.is_ipv6_taken = True
                 self._sockets.remove(listening)
                 listening.close()
+        if self.is_ipv6_taken:
+            _warn_of_other_program(self.port)
         self._is_serving = True
         self._watch()
 

@@ -148,10 +148,10 @@ async def test_a_reserved_port_is_refused_if_another_program_has_taken_it(system
         await tcp.bind("127.0.0.1", tcp.port_of(system.listen("0.0.0.0")), is_shared=True)
 
 
-async def test_a_program_on_the_ipv6_wildcard_alone_gets_a_warning(system, caplog):
-    port = tcp.port_of(system.listen("::"))
-    assert await listen(system, "127.0.0.1", port) == ["127.0.0.1"]
-    assert f"another program has [::1]:{port}" in caplog.text
+async def test_a_program_on_the_ipv6_wildcard_alone_is_reported(system):
+    port, reported = tcp.port_of(system.listen("::")), []
+    assert await listen(system, "127.0.0.1", port, on_in_use=reported.append) == ["127.0.0.1"]
+    assert reported == [port]
 
 
 @pytest.mark.parametrize("hosts", [("127.0.0.1", INTERFACE), ("127.0.0.1", "::"), ("0.0.0.0", "::1"), WILDCARDS])

@@ -12,7 +12,7 @@ from contextlib import suppress
 import pytest
 
 from compat.harness.waiting import eventually
-from klamm.runtime.network import TcpNetwork
+from klamm.runtime.network import TcpNetwork, check_port
 from klamm.system import tcp
 from tests.system.ipv6 import needs_ipv6
 
@@ -218,6 +218,7 @@ async def test_another_program_on_ipv6_is_named_and_ipv4_is_served(is_taken_firs
     with other:
         if is_taken_first:
             other.listen()
+        await check_port(TcpNetwork(), "127.0.0.1", port)  # as a node does first
         listening = await TcpNetwork().listen(Greeter, "127.0.0.1", port, is_serving=False)
         other.listen()
         await listening.serve()
