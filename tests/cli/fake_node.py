@@ -1,8 +1,9 @@
-"""A fake node process for the supervisor's tests. Its `habit` setting is empty, die, never, late, deaf, once or timed.
+"""A fake node process for the supervisor's tests. Its `habit` is empty, die, never, late, deaf, once, timed or leaves.
 
 It reports ready immediately, prints the commands that it receives, and exits when its pipe is closed. With `timed` it
 also prints their times, because lines from different nodes are not read in the order in which they were written.
-With `late` it reports its registration, and is ready once the file `go` exists.
+With `late` it reports its registration, and is ready once the file `go` exists. With `leaves` it is handed over,
+and fails once that file exists.
 """
 
 import json
@@ -27,6 +28,11 @@ def main():
     if habit != "never":
         serving = {"node_id": node_id, "pid": os.getpid(), "address": f"h:{node_id}", "roles": plan["roles"]}
         print(json.dumps({"event": "serving", "serving": {**serving, "cluster_id": "c", "urls": {}}}), flush=True)
+    if habit == "leaves":
+        print(json.dumps({"event": "handed-over"}), flush=True)
+        while not os.path.exists(f"{plan['cluster_dir']}/go"):
+            time.sleep(0.005)
+        return 1
     for line in sys.stdin:
         command = line.strip()
         if command == "stop" or habit in ("timed", "late"):

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import os
 import signal
+import socket
+import struct
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -18,8 +20,10 @@ from compat.harness.ports import free_port
 from compat.harness.waiting import wait_until, wait_until_ready
 from klamm.cli.main import main
 from klamm.client.sasl_login import SaslLogin
+from klamm.kproto import apis, errors
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+from klamm.system.addresses import split_address
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
@@ -61,6 +65,23 @@ def run(*arguments: str, capsys: pytest.CaptureFixture[str]) -> tuple[int, str, 
     status = main(["proxy", *arguments])
     output = capsys.readouterr()
     return status, output.out, output.err
+
+
+@pytest.mark.posix("a test cannot send Ctrl-C to one child")
+@pytest.mark.parametrize("flags", [[], ["--offer-all-versions"]])
+def test_a_trace_with_a_newer_greeting_can_be_replayed(
+    cluster: Cluster, tmp_path: Path, flags: list[str], capsys: pytest.CaptureFixture[str]
+) -> None:
+    trace = tmp_path / "a.trace"
+    proxy = ProxyProcess(tmp_path, cluster.bootstrap_servers, "--record", str(trace), *flags)
+    with socket.create_connection(split_address(proxy.address), START_TIMEOUT_S) as client:
+        client.sendall(struct.pack(">ihhihb", 11, apis.API_VERSIONS, 20, 1, -1, 0))
+        assert client.makefile("rb").read(10)[8:] == struct.pack(">h", errors.UNSUPPORTED_VERSION)
+    assert ask(proxy.address).error_code == 0
+    out, _ = proxy.stop()
+    assert ("the proxy asks for an older one" in out) == (not flags)
+    assert run("show", str(trace), capsys=capsys)[0] == 0
+    assert run("replay", str(trace), "--to", cluster.bootstrap_servers, capsys=capsys)[0] == 0
 
 
 @pytest.mark.posix("a test cannot send Ctrl-C to one child")

@@ -104,6 +104,14 @@ async def test_a_dead_node_is_started_again_if_that_is_asked(tmp_path: Path, mon
     assert await cluster.running == 0
 
 
+async def test_a_failed_shutdown_after_a_hand_over_is_an_error(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, ("leaves",))
+    await cluster.until(lambda: cluster.reported)
+    (tmp_path / "go").touch()
+    assert await cluster.running == 1
+    assert cluster.lines[-1] == "klamm: node-1 ended with status 1"
+
+
 async def test_a_node_that_cannot_start_ends_all(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, ("", "die", ""), restart=True)
     assert await cluster.running == 1
