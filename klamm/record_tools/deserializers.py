@@ -84,7 +84,8 @@ class Undecoded(NamedTuple):
 class _PendingError(Exception):
     """Raised if decoding has to wait for a schema or a worker thread.
 
-    `ShownRecord.evaluate` catches it, runs its `work`, and then retries.
+    `ShownRecord.evaluate` catches it, runs its `work`, and then retries. So a filter can be a plain function, which
+    decodes only the parts that it reaches. As a generator, it would slow down the many records that never wait.
     """
 
     def __init__(self, work: Work[None]) -> None:
