@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from klamm.client.consumer import Consumer
     from klamm.client.producing import NewRecord, Producer, Results
     from klamm.client.reading import Consumed
+    from klamm.client.share_consumer import ShareConsumer
 
 _READ_BYTES: Final = 256 * 1024
 _LINE_BYTES_MAX: Final = 512 * 1024 * 1024
@@ -209,7 +210,7 @@ class RecordPrinter:
         self._text, self._limit, self._idle_s = text, limit, idle_s
         self._signals = StopSignals()
 
-    def run(self, client: Client, consumer: Consumer, choose: Chooser = _first) -> int:
+    def run(self, client: Client, consumer: Consumer | ShareConsumer, choose: Chooser = _first) -> int:
         """Print records until the consumer is done, a limit is reached or a signal arrives. Returns the exit status."""
         with self._signals:
             try:
@@ -223,7 +224,7 @@ class RecordPrinter:
             client.run(consumer.close())
         return self._signals.status
 
-    def _print(self, client: Client, consumer: Consumer, choose: Chooser) -> None:
+    def _print(self, client: Client, consumer: Consumer | ShareConsumer, choose: Chooser) -> None:
         last_s = None
         while not self._signals.status and self.count != self._limit and not consumer.is_done:
             limit = None if self._limit is None else self._limit - self.count

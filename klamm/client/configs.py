@@ -1,4 +1,4 @@
-"""Reads and changes topic and broker configs."""
+"""Reads and changes the configs of topics, brokers and groups."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ SOURCES: Final = {
     4: "STATIC_BROKER_CONFIG",
     5: "DEFAULT_CONFIG",
     6: "DYNAMIC_BROKER_LOGGER_CONFIG",
+    8: "DYNAMIC_GROUP_CONFIG",
 }
 """Kafka's names for the config sources, by protocol code."""
 TOPIC_SOURCE, BROKER_SOURCE, BROKER_DEFAULT_SOURCE, DEFAULT_SOURCE = 1, 2, 3, 5
@@ -47,6 +48,15 @@ def describe_configs(
     results = [result for result in response.results if result.error_code != errors.UNKNOWN_TOPIC_OR_PARTITION]
     check(*results)
     return {result.resource_name: list(result.configs) for result in results}
+
+
+def configured_groups() -> Operation[list[str]]:
+    """Return the ids of the groups that have configs, whether or not they exist. Needs Kafka 4.1."""
+    from klamm.kproto.messages.list_config_resources import ListConfigResourcesRequest
+
+    response = yield Send(ANY_BROKER, ListConfigResourcesRequest(resource_types=[GROUP]))
+    check(response)
+    return [row.resource_name for row in response.config_resources]
 
 
 def value_of(resource_type: int, name: str, key: str) -> Operation[str]:

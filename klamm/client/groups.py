@@ -16,6 +16,7 @@ from klamm.client.operation import (
     Send,
     check,
     error_of,
+    naming,
 )
 from klamm.client.positions import check_offsets
 from klamm.client.routing import COORDINATOR_MOVED, LEADER_MOVED, NO_RESPONSE, by_topic, no_leader, send_to_coordinator
@@ -81,6 +82,7 @@ class Group(NamedTuple):
     assignor: str
     coordinator: int
     members: list[Member]
+    assignment_epoch: int | None = None
 
 
 class Committed(NamedTuple):
@@ -229,6 +231,8 @@ def describe_group(group_id: str, types: Sequence[str] = TYPES) -> Operation[Gro
         except KafkaError as error:
             if error.code not in (errors.GROUP_ID_NOT_FOUND, errors.UNSUPPORTED_VERSION):
                 raise
+            if error.code == errors.GROUP_ID_NOT_FOUND and len(types) == 1:
+                raise  # its message tells a missing group from one of another type
             continue
         if row.group_state != "Dead":
             epoch, assignor = (
@@ -239,7 +243,8 @@ def describe_group(group_id: str, types: Sequence[str] = TYPES) -> Operation[Gro
                 members.append(_member(group_type, row, member))
                 yield
             coordinator = yield FindCoordinator(group_id)
-            return Group(group_id, group_type, row.group_state, epoch, assignor or "", coordinator, members)
+            group = Group(group_id, group_type, row.group_state, epoch, assignor or "", coordinator, members)
+            return group if group_type == CLASSIC else group._replace(assignment_epoch=row.assignment_epoch)
     raise KafkaError(errors.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")
 
 
@@ -341,6 +346,13 @@ def _read_share_offsets(group_id: str) -> Operation[_Offsets]:
         consequence = f"offsets of group {group_id} may be missing in {partition_names(offsets.unset)}"
         yield from warn_of_offline_coordinators(_SHARE_STATE_TOPIC, consequence)
     return offsets
+
+
+def share_offsets(group_id: str) -> Operation[dict[TopicPartition, Committed | None]]:
+    """Return a share group's start offsets. One that is not set yet, or that cannot be read, is None."""
+    offsets = yield from _read_share_offsets(group_id)
+    yield from warn_of_unread(f"the offsets of group {group_id}", offsets.failures)
+    return {**dict.fromkeys([*offsets.unset, *offsets.failures]), **offsets.committed}
 
 
 def group_lag(group: Group) -> Operation[list[PartitionLag]]:
@@ -480,12 +492,24 @@ def delete_offsets(
     }
 
 
+def delete_share_offsets(group_id: str, topics: Iterable[str]) -> Operation[dict[str, KafkaError]]:
+    """Delete the offsets of an empty share group in topics, and return the errors by topic."""
+    rows = [DeleteShareGroupOffsetsRequest.DeleteShareGroupOffsetsRequestTopic(topic_name=name) for name in topics]
+    request = DeleteShareGroupOffsetsRequest(group_id=group_id, topics=rows)
+    response = yield from send_to_coordinator(group_id, request, _moved_parts)
+    return {row.topic_name: naming(error_of(row), topic=row.topic_name) for row in response.responses if row.error_code}
+
+
+def _moved_parts(response: Any) -> list[Any]:
+    """Return a response and those of its topics whose error is worth a retry."""
+    return [response, *(row for row in response.responses if row.error_code in COORDINATOR_MOVED | NO_RESPONSE)]
+
+
 def forget_topic(group: Group, name: str) -> Operation[None]:
     """Delete all offsets of a group in a topic."""
     if group.type == SHARE:
-        topic = DeleteShareGroupOffsetsRequest.DeleteShareGroupOffsetsRequestTopic(topic_name=name)
-        request = DeleteShareGroupOffsetsRequest(group_id=group.group_id, topics=[topic])
-        yield from send_to_coordinator(group.group_id, request, lambda response: [response, *response.responses])
+        for error in (yield from delete_share_offsets(group.group_id, [name])).values():
+            raise error
         return
     committed = yield from committed_partitions(group.group_id, group.type)
     partitions = [partition for partition in committed if partition[0] == name]

@@ -1,4 +1,4 @@
-"""`kafka-configs`: show and change the configs of topics, brokers, users and clients."""
+"""`kafka-configs`: show and change the configs of topics, brokers, users, clients and groups."""
 
 from __future__ import annotations
 
@@ -18,41 +18,47 @@ from klamm.client.configs import (
     BROKER,
     BROKER_DEFAULT_SOURCE,
     BROKER_SOURCE,
+    GROUP,
+    GROUP_SOURCE,
     SOURCES,
     TOPIC,
     TOPIC_SOURCE,
     Setting,
     alter_configs,
+    configured_groups,
     describe_configs,
 )
 from klamm.client.topics import list_topics
+from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 
-_KINDS: Final = ("topic", "client", "user", "broker", "ip")
+_KINDS: Final = ("topic", "client", "user", "broker", "ip", "group")
 """The entity kinds, in the order in which Kafka's tool reads their shorthand options, such as --topic."""
+_WITH_DEFAULTS: Final = ("client", "user", "broker", "ip")
 OPTIONS: Final = {
     **CONNECTION_OPTIONS,
     "describe": (None, "show settings"),
     "alter": (None, "change settings"),
-    "entity-type": ("TYPE...", "topics, brokers, users, clients or ips; users and clients can be combined"),
+    "entity-type": ("TYPE...", "topics, brokers, users, clients, ips or groups; users and clients can be combined"),
     "entity-name": ("NAME...", "the name for each type, such as the topic or the id of the broker"),
     "entity-default": (None, "instead of a name: the default of all brokers, users, clients or ips"),
     **{kind: ("NAME", f"short for --entity-type {kind}s --entity-name NAME") for kind in _KINDS},
-    **{f"{kind}-defaults": (None, f"short for --entity-type {kind}s --entity-default") for kind in _KINDS[1:]},
+    **{f"{kind}-defaults": (None, f"short for --entity-type {kind}s --entity-default") for kind in _WITH_DEFAULTS},
     "all": (None, "with --describe: all settings, with defaults"),
     "add-config": ("LIST", "settings to add, as in key=value,key=[value1,value2] or SCRAM-SHA-512=[password=secret]"),
     "add-config-file": ("FILE", "a properties file with settings to add"),
     "delete-config": ("LIST", "settings to reset, separated by commas"),
     "force": (None, "has no effect"),
 }
-_RESOURCE_TYPES: Final = {"topics": TOPIC, "brokers": BROKER}
-_NOT_SUPPORTED: Final = ("client-metrics", "groups", "broker-loggers")
+_RESOURCE_TYPES: Final = {"topics": TOPIC, "brokers": BROKER, "groups": GROUP}
+_OWN_SOURCES: Final = {TOPIC: TOPIC_SOURCE, BROKER: BROKER_SOURCE, GROUP: GROUP_SOURCE}
+_NOT_SUPPORTED: Final = ("client-metrics", "broker-loggers")
 _COMMA: Final = re.compile(r",(?![^\[]*\])")
 """Matches a comma that is not inside square brackets."""
 
 
 def run(name: str, arguments: Sequence[str]) -> int:
-    text = "This tool helps to manipulate and describe entity config for a topic, broker, user, client or ip."
+    text = "This tool helps to manipulate and describe entity config for a topic, broker, user, client, ip or group."
     parser = ToolParser(name, text, OPTIONS)
     # The nth name or default belongs to the nth --entity-type, so both options must end up in one list.
     args = parser.parse(["--entity-name=" if word == "--entity-default" else word for word in arguments])
@@ -87,7 +93,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
 
 def _entities(args: argparse.Namespace) -> Entities:
     chosen = [(f"{kind}s", getattr(args, kind)) for kind in _KINDS if getattr(args, kind) is not None]
-    chosen += [(f"{kind}s", "") for kind in _KINDS[1:] if getattr(args, f"{kind}_defaults")]
+    chosen += [(f"{kind}s", "") for kind in _WITH_DEFAULTS if getattr(args, f"{kind}_defaults")]
     if not chosen and not args.entity_type:
         raise ToolError("At least one entity type must be specified")
     if len(args.entity_name) > len(args.entity_type):
@@ -103,10 +109,12 @@ def _entities(args: argparse.Namespace) -> Entities:
             raise ToolError(f"The entity name for brokers must be a valid integer broker id, but it is: {entity}")
         if kind == "topics" and entity == "":
             raise ToolError("--entity-default must not be specified with topics")
+        if kind == "groups" and entity == "" and args.describe:
+            raise ToolError("--entity-default must not be specified with --describe of groups")
     if len(chosen) > 1 and sorted(kind for kind, _ in chosen) != ["clients", "users"]:
         raise ToolError("Only 'users' and 'clients' entity types may be specified together")
-    if args.alter and chosen == [("topics", None)]:
-        raise ToolError("An entity name must be specified with --alter of topics")
+    if args.alter and chosen in ([("topics", None)], [("groups", None)], [("groups", "")]):
+        raise ToolError(f"An entity name must be specified with --alter of {chosen[0][0]}")
     if args.alter and any(entity is None for _, entity in chosen):
         raise ToolError(
             "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips"
@@ -145,6 +153,8 @@ def _describe(client: Client, kind: str, entity: str | None, *, show_all: bool) 
     resource_type = _RESOURCE_TYPES[kind]
     if resource_type == TOPIC:
         known = sorted(topic.name for topic in client.run(list_topics()))
+    elif resource_type == GROUP:
+        known = [entity] if entity and show_all else _known_groups(client, entity)
     else:
         known = [*(str(broker.node_id) for broker in client.metadata().brokers), ""]
         if entity is None:
@@ -156,10 +166,7 @@ def _describe(client: Client, kind: str, entity: str | None, *, show_all: bool) 
         return
     for name in known if entity is None else [entity]:
         settings = client.run(describe_configs(resource_type, [name], with_synonyms=True)).get(name, [])
-        if resource_type == TOPIC:
-            source = TOPIC_SOURCE
-        else:
-            source = BROKER_SOURCE if name else BROKER_DEFAULT_SOURCE
+        source = _OWN_SOURCES[resource_type] if name else BROKER_DEFAULT_SOURCE
         if name:
             print(f"{'All' if show_all else 'Dynamic'} configs for {kind[:-1]} {name} are:")
         else:
@@ -167,6 +174,24 @@ def _describe(client: Client, kind: str, entity: str | None, *, show_all: bool) 
         for row in sorted(settings, key=lambda row: str(row.name)):
             if show_all or row.config_source == source:
                 print(f"  {_setting_text(row)}")
+
+
+def _known_groups(client: Client, wanted: str | None) -> list[str]:
+    """Return the groups that exist or have configs. If the latter cannot be listed, `wanted` may be one of them."""
+    from klamm.client.groups import list_groups  # imported late: only groups need it
+
+    try:
+        configured = client.run(configured_groups())
+    except KafkaError as error:
+        if error.code not in (errors.UNSUPPORTED_VERSION, errors.CLUSTER_AUTHORIZATION_FAILED):
+            raise
+        if wanted is not None:
+            return [wanted]
+        report(f"groups that only have configs are left out ({error})")
+        configured = []
+    if wanted in configured:
+        return configured
+    return sorted({*configured, *(group.group_id for group in client.run(list_groups()))})
 
 
 def _setting_text(row: Setting) -> str:

@@ -15,11 +15,15 @@ from klamm.cli.kafka_tools.options import (
     ToolParser,
     client_properties,
     connect,
-    properties,
     topic_pattern,
 )
-from klamm.cli.kafka_tools.record_text import RecordText
-from klamm.cli.record_streams import RecordPrinter
+from klamm.cli.kafka_tools.record_text import (
+    PRINT_OPTIONS,
+    RecordText,
+    check_print_options,
+    printer_of,
+    text_properties,
+)
 from klamm.client.blocking import Client, failure_text
 from klamm.client.consumer import Consumer
 from klamm.client.offsets import Position, log_ranges
@@ -35,22 +39,15 @@ OPTIONS: Final = {
     "from-beginning": (None, "start with the first record, unless the group has committed offsets"),
     "partition": ("N", "only this partition"),
     "offset": ("OFFSET", "with --partition: where to start: a number, earliest or latest"),
-    "max-messages": ("N", "exit after N records"),
-    "timeout-ms": ("MS", "exit after this long without a record"),
     "group": ("ID", "the consumer group; without it, no group is used"),
     "isolation-level": ("LEVEL", "read_uncommitted (default) or read_committed"),
-    "formatter-property": ("KEY=VALUE...", "what to print: print.key, print.offset, key.separator, ..."),
-    "property": ("KEY=VALUE...", "the same as --formatter-property"),
-    "formatter-config": ("FILE", "a properties file with formatter properties"),
+    **PRINT_OPTIONS,
     "command-property": (
         "KEY=VALUE...",
         "a client setting: group.id, auto.offset.reset, enable.auto.commit, isolation.level",
     ),
     "consumer-property": ("KEY=VALUE...", "the same as --command-property"),
     "consumer.config": ("FILE", "the same as --command-config"),
-    "formatter": ("CLASS", "only Kafka's DefaultMessageFormatter"),
-    "key-deserializer": ("CLASS", "Kafka's deserializer for text, bytes, long, integer or short"),
-    "value-deserializer": ("CLASS", "like --key-deserializer, for values"),
     "skip-message-on-error": (None, "has no effect"),
 }
 
@@ -62,7 +59,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
     _check(parser, args)
     printer = None
     try:
-        printer = _printer(args)
+        printer = printer_of(args, RecordText(text_properties(args)).of)
         with connect(name, args.bootstrap_server, args.command_config) as client:
             return printer.run(client, _consumer(client, args))
     except (ValueError, KafkaError, ProtocolError) as error:
@@ -85,22 +82,10 @@ def _check(parser: ToolParser, args: argparse.Namespace) -> None:
             f"The provided offset value '{args.offset}' is incorrect. Valid values are 'earliest', 'latest', or a "
             "non-negative long."
         )
-    for option in ("partition", "max_messages", "timeout_ms"):
-        text = getattr(args, option)
-        if text is not None and not text.isdecimal():
-            parser.error(f"Cannot parse argument '{text}' of option {option.replace('_', '-')}")
-    if args.formatter is not None and args.formatter.rpartition(".")[2] != "DefaultMessageFormatter":
-        parser.error(f"--formatter {args.formatter} is not supported, only DefaultMessageFormatter")
+    if args.partition is not None and not args.partition.isdecimal():
+        parser.error(f"Cannot parse argument '{args.partition}' of option partition")
+    check_print_options(parser, args)
     args.command_config = args.command_config or getattr(args, "consumer.config")
-
-
-def _printer(args: argparse.Namespace) -> RecordPrinter:
-    settings = properties(args.formatter_property + args.property, args.formatter_config)
-    for part in ("key", "value"):
-        if (chosen := getattr(args, f"{part}_deserializer")) is not None:
-            settings[f"{part}.deserializer"] = chosen
-    limit = int(args.max_messages) if args.max_messages else None
-    return RecordPrinter(RecordText(settings).of, limit, int(args.timeout_ms) / 1000 if args.timeout_ms else None)
 
 
 def _consumer(client: Client, args: argparse.Namespace) -> Consumer:

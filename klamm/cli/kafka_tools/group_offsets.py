@@ -1,4 +1,7 @@
-"""The parts of `kafka-consumer-groups` that change offsets: `--reset-offsets` and `--delete-offsets`."""
+"""The parts of `kafka-consumer-groups` that change offsets: `--reset-offsets` and `--delete-offsets`.
+
+`kafka-share-groups` uses the same positions and tables.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from klamm.cli.kafka_tools.options import ToolError, integer
+from klamm.cli.kafka_tools.options import ToolError, exception_name, integer
 from klamm.client import groups
 from klamm.client.blocking import Client, ConnectionFailed
 from klamm.client.offsets import Position, list_offsets
@@ -45,13 +48,18 @@ def reset_offsets(client: Client, args: argparse.Namespace, group_ids: Sequence[
             reason = f"can only be reset if the group '{group_id}' is inactive, but the current state is {state}."
             print(f"\nError: Assignments {reason}")
             continue
-        positions = _from_file(args, group_id) if args.from_file else _positions(client, args, committed)
+        positions = new_positions(client, args, group_id, committed)
         moved = client.run(groups.reset_offsets(group_id, positions, is_preview=not args.execute))
         rows += [(group_id, *partition, offset) for partition, (_, offset) in sorted(moved.items())]
+    print_new_offsets(args, rows)
+
+
+def print_new_offsets(args: argparse.Namespace, rows: Sequence[tuple[str, str, int, int]]) -> None:
+    """Print the group, topic, partition and new offset of each row, as a table or as CSV."""
     if args.export:
         print("".join(",".join(map(_csv_cell, row[len(args.group) == 1 :])) + "\n" for row in rows))
     else:
-        _print_table([("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"), *rows], (15, 15, 10, 0))
+        print_table([("GROUP", "TOPIC", "PARTITION", "NEW-OFFSET"), *rows], (15, 15, 10, 0))
 
 
 def _state(client: Client, group_id: str) -> tuple[str, list[TopicPartition]]:
@@ -67,9 +75,12 @@ def _state(client: Client, group_id: str) -> tuple[str, list[TopicPartition]]:
     return group.state, client.run(groups.committed_partitions(group_id, group.type))
 
 
-def _positions(
-    client: Client, args: argparse.Namespace, committed: list[TopicPartition]
+def new_positions(
+    client: Client, args: argparse.Namespace, group_id: str, committed: list[TopicPartition]
 ) -> dict[TopicPartition, Position]:
+    """Return where the options move a group, which has offsets in the partitions `committed`."""
+    if args.from_file:
+        return _from_file(args, group_id)
     if not args.topic and not args.all_topics:
         raise ToolError("One of the reset scopes should be defined: --all-topics, --topic.")
     position = _position(args)
@@ -164,15 +175,13 @@ def delete_offsets(client: Client, args: argparse.Namespace) -> None:
         (*partition, _status(refused.get(partition))) for partition in sorted(set(partitions))
     ]
     rows += [(*partition, _status(error)) for partition, error in failures.items()]
-    _print_table([("TOPIC", "PARTITION", "STATUS"), *rows], (15, 10, 15))
+    print_table([("TOPIC", "PARTITION", "STATUS"), *rows], (15, 10, 15))
 
 
 def _status(error: KafkaError | None) -> str:
     if error is None:
         return "Successful"
-    info = errors.info(error.code)
-    words = "GROUP_NOT_EMPTY" if error.code == errors.NON_EMPTY_GROUP else info.name.removesuffix("_FAILED")
-    return f"Error: org.apache.kafka.common.errors.{words.title().replace('_', '')}Exception: {info.message}"
+    return f"Error: {exception_name(error.code)}: {errors.info(error.code).message}"
 
 
 def _named(client: Client, text: str) -> list[TopicPartition]:
@@ -186,7 +195,7 @@ def _named(client: Client, text: str) -> list[TopicPartition]:
         raise KafkaError(error.code) from None
 
 
-def _print_table(rows: Sequence[Iterable[object]], least: Sequence[int]) -> None:
+def print_table(rows: Sequence[Iterable[object]], least: Sequence[int]) -> None:
     """Print a table. `least` has the minimum width of each column. All columns but the last grow to fit their cells."""
     cells = [list(map(str, row)) for row in rows]
     widths = [max(width, *(len(row[column]) for row in cells)) for column, width in enumerate(least[:-1])]

@@ -17,6 +17,7 @@ from klamm.cli.client_access import access_from, read_settings
 from klamm.cli.connecting import PAUSE_S, open_client, parse_bootstrap, report
 from klamm.cli.name_arguments import decode_names
 from klamm.client.blocking import Client, Refused, Unreachable
+from klamm.kproto import errors
 from klamm.kproto.release import KAFKA_VERSION
 
 if TYPE_CHECKING:
@@ -91,6 +92,14 @@ class ToolParser(argparse.ArgumentParser):
             if other != option and is_given(args, other):
                 self.error(f'Option "[{option}]" can\'t be used with option "[{other}]"')
 
+    @staticmethod
+    def warn_of_old_name(old: str, new: str, verb: str = "is") -> None:
+        """Print Kafka's notice about a deprecated option. Kafka's tools print it to standard output."""
+        print(
+            f"Option --{old} {verb} deprecated and will be removed in a future version. Use --{new} instead.",
+            flush=True,
+        )
+
     def error(self, message: str) -> NoReturn:
         message = re.sub("^argument --(.*): expected one argument$", r"Option \1 requires an argument", message)
         print(message, file=sys.stderr)
@@ -107,6 +116,13 @@ def integer(text: str, option: str, bits: int = 64) -> int:
     if not re.fullmatch("[-+]?[0-9]{1,19}", text) or int(text).bit_length() >= bits:
         raise ToolError(f"Cannot parse argument '{text}' of option {option}")
     return int(text)
+
+
+def exception_name(code: int) -> str:
+    """Return the Java class that Kafka's tools print for an error code."""
+    words = "GROUP_NOT_EMPTY" if code == errors.NON_EMPTY_GROUP else errors.name_of(code)
+    words = words.removesuffix("_FAILED").removesuffix("_EXCEPTION")
+    return f"org.apache.kafka.common.errors.{words.title().replace('_', '')}Exception"
 
 
 def principal(text: str) -> str:
@@ -136,15 +152,20 @@ CONNECTION_OPTIONS: Final[Mapping[str, tuple[str | None, str]]] = {
 }
 
 
-def connect(name: str, bootstrap: str | None, config_file: str | None = None) -> Client:
-    """Connect to the cluster, retrying while the broker is still starting. Raises ToolError."""
+def connect(
+    name: str, bootstrap: str | None, config_file: str | None = None, overrides: Mapping[str, str] = {}
+) -> Client:
+    """Connect to the cluster, retrying while the broker is still starting. Raises ToolError.
+
+    `overrides` are client settings that take precedence over those in the file.
+    """
     if not bootstrap:
         raise InvalidArgument("--bootstrap-server must be specified")
     try:
         servers = parse_bootstrap(bootstrap)
     except ValueError:
         raise InvalidArgument(f"Invalid url in bootstrap.servers: {bootstrap}") from None
-    settings = _read(config_file)
+    settings = {**_read(config_file), **overrides}
     access = _access(settings, config_file)
     timeout_s = _milliseconds(settings, "default.api.timeout.ms", _API_TIMEOUT_MS) / 1000
     deadline = time.monotonic() + timeout_s
