@@ -6,8 +6,8 @@ A coordinator is the leader of an internal topic's partition, so the same steps 
 from __future__ import annotations
 
 from klamm.client import topics
-from klamm.client.operation import TIMEOUT_MS, check
-from klamm.client.routing import NoSuchPartition, send_to_controller
+from klamm.client.elections import PREFERRED, elect_leaders
+from klamm.client.routing import NoSuchPartition
 from klamm.control.call import ControlCall
 from klamm.control.catching_up import scopes
 from klamm.control.catching_up.barrier import catch_up
@@ -18,7 +18,6 @@ from klamm.control.results import Moved
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.kproto import errors
-from klamm.kproto.messages.elect_leaders import ElectLeadersRequest
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
 
@@ -117,11 +116,9 @@ def _lead(context: NodeContext, partition: TopicPartition, replicas: list[int]) 
     elif placement.adding_replicas or placement.removing_replicas or replicas[0] not in placement.isr:
         raise NotYet(f"broker {replicas[0]} is not an in-sync replica of {name}-{index}")
     elif placement.leader != replicas[0]:
-        chosen = [ElectLeadersRequest.TopicPartitions(topic=name, partitions=[index])]
-        request = ElectLeadersRequest(election_type=0, topic_partitions=chosen, timeout_ms=TIMEOUT_MS)
-        results = yield from context.run(send_to_controller(request, lambda response: [response]))
-        elected = results[0].replica_election_results[0].partition_result
-        check(*results, *(row for row in elected if row.error_code != errors.ELECTION_NOT_NEEDED))
+        for refusal in (yield from context.run(elect_leaders(PREFERRED, [partition]))).values():
+            if refusal is not None and refusal.code != errors.ELECTION_NOT_NEEDED:
+                raise refusal
     else:
         return
     raise NotYet(f"broker {replicas[0]} does not lead {name}-{index} yet")
