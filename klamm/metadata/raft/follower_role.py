@@ -72,6 +72,13 @@ def give_up_leader(raft: RaftReplica, event: LeaderLost, now_ms: float) -> None:
             state.fetch_deadline_ms = now_ms
 
 
+def switch_address(raft: RaftReplica, failed_id: int) -> None:
+    """After a failed request to the leader, try its other address next. Either one may be unreachable from here."""
+    state = raft.state
+    if isinstance(state, Follower) and state.leader_id == failed_id:
+        state.uses_advertised = not state.uses_advertised
+
+
 def find_leader(raft: RaftReplica, now_ms: float) -> float:
     """Look for the leader by sending a Fetch to a bootstrap server or another voter, whose response names the leader.
 
@@ -101,6 +108,7 @@ def _fetch_from_leader(raft: RaftReplica, state: Follower, now_ms: float) -> flo
     connections = raft.connections
     if connections.has_timed_out(state.leader_id, now_ms):
         connections.reset(state.leader_id)
+        switch_address(raft, state.leader_id)
         return find_leader(raft, now_ms)
     if connections.backoff_until_ms(state.leader_id, now_ms) is not None:
         return find_leader(raft, now_ms)
@@ -118,7 +126,8 @@ def _fetch_from_leader(raft: RaftReplica, state: Follower, now_ms: float) -> flo
 
 
 def _send_to_leader(raft: RaftReplica, state: Follower, request: RaftRequest, now_ms: float) -> float:
-    return transitions.send(raft, state.leader_id, state.endpoints, request, now_ms)
+    address = raft.leader_address
+    return transitions.send(raft, state.leader_id, () if address is None else (address,), request, now_ms)
 
 
 def _may_fetch(raft: RaftReplica) -> bool:

@@ -113,4 +113,5 @@ def _handle_failure(raft: RaftReplica, event: RequestFailed, now_ms: float) -> N
         transitions.become_candidate(raft, now_ms)
         return
     voter_changes.api_versions_failed(raft, source.node_id, event.error_code)
+    follower_role.switch_address(raft, source.node_id)
     raft.connections.finish(event.request_id, False, now_ms)

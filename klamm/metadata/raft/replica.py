@@ -17,7 +17,7 @@ from klamm.metadata.raft.events import DEFAULTS, AppendControl, Commit, NotLeade
 from klamm.metadata.raft.history import BOOTSTRAP_OFFSET, Control, QuorumHistory
 from klamm.metadata.raft.leader import CHECK_QUORUM_FACTOR, Leader
 from klamm.metadata.raft.log_index import LogIndex
-from klamm.metadata.raft.roles import Role, RoleState, Unattached
+from klamm.metadata.raft.roles import Follower, Role, RoleState, Unattached
 from klamm.metadata.raft.voters import ReplicaKey, Voter, VoterEndpoint, VoterSet, endpoint_of
 
 if TYPE_CHECKING:
@@ -196,6 +196,20 @@ class RaftReplica:
     def leader_endpoint(self, listener_name: str) -> VoterEndpoint | None:
         """Return the leader's endpoint on a listener, or None if the leader is unknown or has no such listener."""
         return None if self.leader_id == NO_NODE else endpoint_of(self.state.endpoints, listener_name)
+
+    @property
+    def leader_address(self) -> VoterEndpoint | None:
+        """The endpoint at which this node connects to the leader, or None if that is unknown.
+
+        In a static quorum, the address in `controller.quorum.voters` comes first, because the advertised one may be
+        meant only for clients, as in Strimzi's test container. Kafka's static quorum also works in that case.
+        """
+        name = self.settings.listener_name
+        advertised = self.leader_endpoint(name)
+        is_static = self.history.voters_offset is None
+        if advertised is None or not is_static or (isinstance(self.state, Follower) and self.state.uses_advertised):
+            return advertised
+        return endpoint_of(self.history.static_voters.endpoints(self.leader_id), name) or advertised
 
     def leader_only_error(self, epoch: int) -> int:
         """Return the error code for a request that only the leader of `epoch` can serve, or NONE."""

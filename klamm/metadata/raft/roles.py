@@ -155,7 +155,7 @@ class Follower(RoleState):
     """The state of the follower role.
 
     `fetching` is the (id, bytes received) of a snapshot that is being fetched. `is_loading` is True while a complete
-    snapshot is not loaded yet.
+    snapshot is not loaded yet. `uses_advertised` chooses between a static leader's two addresses (`leader_address`).
     """
 
     __slots__ = (
@@ -165,6 +165,7 @@ class Follower(RoleState):
         "has_updated_leader",
         "is_loading",
         "update_voter_deadline_ms",
+        "uses_advertised",
     )
     role = Role.FOLLOWER
 
@@ -184,6 +185,7 @@ class Follower(RoleState):
         self.has_updated_leader = False
         self.fetching: tuple[OffsetAndEpoch, int] | None = None
         self.is_loading = False
+        self.uses_advertised = False
 
     def can_grant(self, candidate: ReplicaKey, is_log_up_to_date: bool, is_pre_vote: bool) -> bool:
         """Return whether to grant the vote.
