@@ -395,7 +395,7 @@ class MetadataNode:
     @property
     def controller_endpoint(self) -> VoterEndpoint | None:
         """The endpoint of the quorum's leader, on the controller listener that this node uses."""
-        return self.log.raft.leader_endpoint(self.listener_name)
+        return self.log.raft.leader_address
 
     @property
     def listener_name(self) -> str:
