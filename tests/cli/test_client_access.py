@@ -99,3 +99,40 @@ def test_the_user_comes_from_the_jaas_file(tmp_path: Path, monkeypatch: pytest.M
         assert run("right") == run("missing", "own") == (0, "", "")
         assert f"or the section KafkaClient in {tmp_path / 'without'}" in run("without").err
         assert "expected a readable file" in run("missing").err
+
+
+def librdkafka_file(folder: Path, settings: dict[str, object]) -> str:
+    (file := folder / "kcat.conf").write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
+    return str(file)
+
+
+@pytest.mark.parametrize("mechanism_name", ["sasl.mechanism", "sasl.mechanisms"])
+def test_with_the_settings_of_librdkafka(cluster: Cluster, tmp_path: Path, mechanism_name: str) -> None:
+    settings = {
+        mechanism_name if name.startswith("sasl.mechanism") else name: str(value).replace("\\", "/")
+        for name, value in cluster.client_config.items()
+    }
+    options = ["-b", cluster.bootstrap_servers, "--command-config", librdkafka_file(tmp_path, settings)]
+    assert klamm("topics", "list", *options) == (0, "t\n", "")
+    assert klamm("kafka-topics", "--list", "--exclude-internal", *options) == (0, "t\n", "")
+
+
+@pytest.mark.parametrize(
+    ("settings", "reason"),
+    [
+        ({"sasl.mechanisms": "PLAIN", "sasl.username": "alice"}, "sasl.password: expected a value"),
+        ({"sasl.mechanisms": "PLAIN"}, "sasl.username: expected a value"),
+        ({"sasl.mechanisms": "GSSAPI"}, "sasl.mechanisms"),
+        ({"sasl.username": "alice", "sasl.password": "secret"}, "expected PLAIN, SCRAM-SHA-256"),
+        ({"sasl.mechanisms": "OAUTHBEARER"}, "sasl.oauthbearer.client.id: expected a value"),
+        ({"ssl.ca.location": "missing.pem"}, "ssl.ca.location"),
+        ({"ssl.ca.pem": "no certificate"}, "ssl.ca.pem"),
+        ({"ssl.key.location": "missing.pem"}, "ssl.key.location"),
+    ],
+)
+def test_errors_name_the_setting_of_librdkafka(tmp_path: Path, settings: dict[str, object], reason: str) -> None:
+    file = librdkafka_file(tmp_path, {"security.protocol": "sasl_ssl", **settings})
+    done = klamm("topics", "list", "-b", "127.0.0.1:1", "--command-config", file)
+    assert done.status != 0
+    assert reason in done.err
+    assert "jaas" not in done.err.lower()
