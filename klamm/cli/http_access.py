@@ -8,7 +8,7 @@ from contextlib import closing
 from typing import TYPE_CHECKING
 from urllib.parse import unquote, urlsplit
 
-from klamm.cli.client_access import login_options
+from klamm.cli.client_access import login_options, mechanism_of
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ def kafka_authorization(settings: Mapping[str, str]) -> str:
     """
     if not settings.get("security.protocol", "").upper().startswith("SASL_"):
         return ""
-    mechanism = settings["sasl.mechanism"]
+    mechanism = mechanism_of(settings)
     options = login_options(settings, mechanism)
     if mechanism == "OAUTHBEARER":
         import asyncio
