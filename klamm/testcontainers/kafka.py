@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import argparse
 import re
 from collections.abc import Mapping
 from itertools import pairwise
 from typing import Final
 
-from klamm.cli.kafka_tools import TOOLS
+from klamm.cli.kafka_tools import TOOLS, storage
 from klamm.cli.kafka_tools.server_start import started_lines
 from klamm.kproto.uuids import uuid_text
 from klamm.launch import image
@@ -24,12 +25,6 @@ from klamm.testcontainers.shell.interpreter import Program, Shell, Streams
 from klamm.testcontainers.shell.utilities import forever
 from klamm.testcontainers.tools import run_tool
 
-_FORMAT_OPTIONS: Final = ("-t", "--cluster-id", "-c", "--config", "-g", "--ignore-formatted", "-s", "--standalone")
-"""The options of `kafka-storage format` that only ask for what a broker does anyway when it first starts."""
-_OTHER_FORMAT_OPTIONS: Final = (
-    "-S", "--add-scram", "-f", "--feature", "-r", "--release-version", "-I", "--initial-controllers", "-N",
-    "--no-initial-controllers",
-)  # fmt: skip
 _SET_BY_MODULES: Final = re.compile(
     r"zookeeper\.|unstable\.api\.|rest\.bootstrap\.servers|confluent\.support\.metrics\.enable"
 )
@@ -111,21 +106,22 @@ async def _server_start(shell: Shell, words: list[str], streams: Streams) -> int
 async def _storage(shell: Shell, words: list[str], streams: Streams) -> int:
     """Run `kafka-storage`. The commands in the modules' scripts are handled here, which saves starting a process."""
     container = shell.container
-    if words[1:] == ["random-uuid"]:
+    try:
+        args, unknown = storage.make_parser(words[0]).parse_known_args(words[1:])
+    except storage.Usage as usage:
+        if usage.status:
+            raise Refused(str(usage).splitlines()[-1]) from None
+        streams.out(str(usage).encode())
+        return 0
+    for option in (word.partition("=")[0] for word in unknown if word.startswith("-")):
+        raise Refused(f"klamm's containers cannot run `kafka-storage` with {option[:30]}")
+    if args.command == "random-uuid":
         streams.out(f"{uuid_text(SystemEntropy().uuid())}\n".encode())
         return 0
-    words = [part for word in words for part in (word.split("=", 1) if word.startswith("--") else [word])]
-    values = dict(pairwise(words))
-    cluster_id = values.get("-t") or values.get("--cluster-id")
-    given = {word for word in words if word.startswith("-") and word != cluster_id}
-    for option in sorted(given - {*_FORMAT_OPTIONS, *_OTHER_FORMAT_OPTIONS}):
-        raise Refused(f"klamm's containers cannot run `kafka-storage` with {option[:30]}")
-    file = shell.path(values.get("-c") or values.get("--config") or GENERATED_FILE)
-    if words[1:2] == ["format"] and cluster_id:
-        container.formatted_id = container.formatted_id or cluster_id
-        is_standalone = not given.isdisjoint(("-s", "--standalone"))
-        founds_quorum = is_standalone and _expects_other_controllers(shell, file)
-        if given.issubset(_FORMAT_OPTIONS) and not founds_quorum:
+    file = shell.path(args.config_file or GENERATED_FILE)
+    if args.command == "format" and args.cluster_id:
+        container.formatted_id = container.formatted_id or args.cluster_id
+        if _is_default_format(shell, args, file):
             return 0
     try:
         plan = plan_node(shell, file, {})
@@ -137,9 +133,18 @@ async def _storage(shell: Shell, words: list[str], streams: Streams) -> int:
     paths = {f"KAFKA_{name.upper().replace('.', '_')}": str(value) for name, value in settings.items()}
     tool_shell = shell.child()
     tool_shell.environ = plan.environ | {"KAFKA_OPTS": shell.environ.get("KAFKA_OPTS", "")}  # `run_tool` maps its paths
+    words = [*words, "--config", file]  # the last one counts, and `run_tool` maps its path
     if status := await run_tool(tool_shell, words, streams, {**container.files.variables, **paths}):
         raise Refused(f"kafka-storage has failed with status {status}: see the container's log")
     return 0
+
+
+def _is_default_format(shell: Shell, args: argparse.Namespace, file: str) -> bool:
+    """Return whether `kafka-storage format` only asks for what a broker does anyway when it first starts."""
+    has_records = args.add_scram or args.feature or args.release_version is not None
+    has_voters = args.initial_controllers is not None or args.no_initial_controllers
+    founds_quorum = args.standalone and _expects_other_controllers(shell, file)
+    return not (has_records or has_voters or founds_quorum)
 
 
 def _expects_other_controllers(shell: Shell, file: str) -> bool:

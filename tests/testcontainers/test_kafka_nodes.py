@@ -169,3 +169,51 @@ def test_a_refused_broker_leaves_a_mounted_folder_as_it_was(endpoint, tmp_path):
     variables = {"KAFKA_BROKER_ID": "1", "KAFKA_LOG_DIRS": "/data/old,/data/new/logs"}
     with unchanged(tmp_path), pytest.raises(APIError, match="from a Kafka in ZooKeeper mode"):
         endpoint.run(environment=variables, volumes=[f"{tmp_path}:/data"])
+
+
+def test_a_static_quorum_forms_if_its_controllers_advertise_their_own_localhost(endpoint):
+    """This is how Strimzi's test container configures and starts its nodes."""
+    network = endpoint.docker.networks.create("advertised").name
+    cluster_id = f"-{ID[1:]}"  # it needs the equals sign
+
+    def run(node_id):
+        settings = f"""node.id={node_id}
+            process.roles=broker,controller
+            controller.listener.names=CONTROLLER
+            controller.quorum.voters=1@voter-1:9094,2@voter-2:9094
+            listeners=PLAINTEXT://:9092,CONTROLLER://:9094
+            advertised.listeners=PLAINTEXT://voter-{node_id}:9092,CONTROLLER://localhost:{40000 + node_id}"""
+        command = f"sh -c 'kafka-storage format -t={cluster_id} -c=/own; kafka-server-start /own'"
+        return endpoint.run(name=f"voter-{node_id}", network=network, files={"/own": settings}, command=command)
+
+    nodes = [run(1), run(2)]
+    for node in nodes:
+        wait_for_log(node)
+    shown = nodes[0].exec_run("kafka-cluster cluster-id --bootstrap-server localhost:9092")
+    assert shown == (0, f"Cluster ID: {cluster_id}\n".encode())
+
+
+@pytest.mark.parametrize(
+    "options", [f"-t={ID} -c=/own", f"-gt{ID} -c/own", f"--cluster={ID} --conf /own", f"--config=/own -t {ID}"]
+)
+def test_kafka_storage_takes_every_spelling_of_its_options(endpoint, options):
+    container = endpoint.run(command="sleep infinity", files={"/own": "log.dirs=/data"})
+    formatted = container.exec_run(f"kafka-storage format {options} -f=group.version=1")
+    assert formatted.exit_code == 0, formatted.output
+    assert f"cluster.id={ID}".encode() in container.exec_run("cat /data/meta.properties").output
+
+
+def test_the_tools_for_share_groups_and_elections_run_in_a_container(endpoint):
+    files = {"/elect.json": '{"partitions": [{"topic": "jobs", "partition": 0}]}'}
+    container = endpoint.run(files=files)
+    wait_for_log(container)
+    script = """set -e
+        B='--bootstrap-server localhost:9092'
+        kafka-configs $B --alter --group workers --add-config share.auto.offset.reset=earliest
+        echo first | kafka-console-producer $B --topic jobs
+        /opt/kafka/bin/kafka-console-share-consumer.sh $B --topic jobs --group workers --max-messages 1
+        /opt/kafka/bin/kafka-share-groups.sh $B --list
+        kafka-leader-election $B --election-type preferred --path-to-json-file /elect.json"""
+    status, (output, _) = container.exec_run(["sh", "-c", script], demux=True)
+    expected = ["first", "workers", "Valid replica already elected for partitions jobs-0"]
+    assert (status, output.decode().splitlines()[1:]) == (0, expected)

@@ -39,8 +39,11 @@ EXPECTED = {
     **dict.fromkeys(("zookeeper-sasl", "kraft-sasl"), (RECORD, EXEC, REFUSED)),
     **dict.fromkeys(("redpanda", "registry"), (RECORD, SCHEMA)),
     "redpanda-sasl": (RECORD, SCHEMA, REFUSED),
+    "strimzi-1": (RECORD, "brokers: 1"),
+    **dict.fromkeys(("strimzi-3", "strimzi-3-dedicated"), (RECORD, "brokers: 3")),
 }
 _TIMEOUT_S = 90
+_JAVA_OPTIONS = ("-Xshare:auto", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn")
 
 
 def soak(*values: str) -> list[object]:
@@ -70,10 +73,12 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return place
 
 
-def check(command: Sequence[str | Path], scenario: str, folder: Path, **variables: str) -> None:
+def check(
+    command: Sequence[str | Path], scenario: str, folder: Path, options: Sequence[str] = (), **variables: str
+) -> None:
     """Run a program without any engine. It gets none of Testcontainers' variables, so it uses Ryuk."""
     environ = {name: value for name, value in os.environ.items() if not name.startswith(("TESTCONTAINERS_", "DOCKER_"))}
-    klamm = [sys.executable, "-m", "klamm", "testcontainers", "--docker-host", "none", "--"]
+    klamm = [sys.executable, "-m", "klamm", "testcontainers", "--docker-host", "none", *options, "--"]
     with subprocess.Popen(
         [*klamm, *map(str, command), scenario], cwd=folder, env=environ | variables,
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
@@ -118,8 +123,16 @@ def test_node(version: str, scenario: str, folder: Path) -> None:
 @pytest.mark.parametrize("jars", ["testcontainers-kafka", "testcontainers-kafka-1.20.6"])
 def test_java(jars: str, scenario: str, folder: Path) -> None:
     classpath = kafka_jars.classpath(jars, compiled("Modules", jars, HERE / "java"))
-    options = ["-Xshare:auto", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
-    check([kafka_jars.program("java"), *options, "-cp", classpath, "Modules"], scenario, folder)
+    check([kafka_jars.program("java"), *_JAVA_OPTIONS, "-cp", classpath, "Modules"], scenario, folder)
+
+
+@pytest.mark.needs("java", "mvn")
+@pytest.mark.parametrize("scenario", ["strimzi-3", *soak("strimzi-1", "strimzi-3-dedicated")])
+def test_strimzi(scenario: str, folder: Path) -> None:
+    jars = "strimzi-test-container"
+    classpath = kafka_jars.classpath(jars, compiled("Strimzi", jars, HERE / "java"))
+    image = ["--image", "quay.io/strimzi-test-container/test-container=kafka"]
+    check([kafka_jars.program("java"), *_JAVA_OPTIONS, "-cp", classpath, "Strimzi"], scenario, folder, image)
 
 
 @pytest.mark.soak("builds a project with Testcontainers")

@@ -18,14 +18,26 @@ if TYPE_CHECKING:
     from klamm.server.config.broker_config import BrokerConfig
 
 
+class Usage(Exception):
+    """The arguments are invalid (`status` 1), or ask for help (`status` 0). The message is what the tool prints."""
+
+    def __init__(self, text: str, status: int) -> None:
+        super().__init__(text)
+        self.status = status
+
+
 class _Parser(argparse.ArgumentParser):
+    """A parser that neither prints nor exits, because `klamm testcontainers` also uses it in its own process."""
+
     def error(self, message: str) -> NoReturn:
-        self.print_usage(sys.stderr)
-        print(f"{self.prog}: error: {message}", file=sys.stderr)
-        sys.exit(1)
+        raise Usage(f"{self.format_usage()}{self.prog}: error: {message}\n", 1)
+
+    def print_help(self, file: object = None) -> NoReturn:
+        raise Usage(self.format_help(), 0)
 
 
-def _parser(name: str) -> argparse.ArgumentParser:
+def make_parser(name: str) -> argparse.ArgumentParser:
+    """Return the tool's parser, whose methods raise `Usage`."""
     parser = _Parser(name, description="The Kafka storage tool.")
     commands = parser.add_subparsers(dest="command", metavar="{info,format,random-uuid}", required=True)
     commands.add_parser("random-uuid", help="print a random id")
@@ -55,7 +67,11 @@ def _parser(name: str) -> argparse.ArgumentParser:
 
 
 def run(name: str, arguments: Sequence[str]) -> int:
-    args = _parser(name).parse_args(arguments)
+    try:
+        args = make_parser(name).parse_args(arguments)
+    except Usage as usage:
+        print(usage, end="", file=sys.stderr if usage.status else sys.stdout)
+        return usage.status
     if args.command == "random-uuid":
         from klamm.kproto.uuids import uuid_text
         from klamm.runtime.entropy import SystemEntropy
