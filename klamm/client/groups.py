@@ -39,7 +39,7 @@ from klamm.tuples import NamedTuple
 CLASSIC, CONSUMER, SHARE, STREAMS = "classic", "consumer", "share", "streams"
 """The group types. CONSUMER is also the protocol type of classic consumer groups."""
 _OFFSETS_TOPIC: Final = "__consumer_offsets"
-_SHARE_STATE_TOPIC: Final = "__share_group_state"
+SHARE_STATE_TOPIC: Final = "__share_group_state"
 TYPES: Final = (CONSUMER, CLASSIC, SHARE, STREAMS)
 HAS_MEMBERS: Final = frozenset(
     {errors.UNKNOWN_MEMBER_ID, errors.NON_EMPTY_GROUP, errors.GROUP_SUBSCRIBED_TO_TOPIC, errors.STALE_MEMBER_EPOCH}
@@ -344,7 +344,7 @@ def _read_share_offsets(group_id: str) -> Operation[_Offsets]:
                 offsets.unset.append(partition)
     if offsets.unset:  # Kafka also reports a failed read of the share state like this, without an error code
         consequence = f"offsets of group {group_id} may be missing in {partition_names(offsets.unset)}"
-        yield from warn_of_offline_coordinators(_SHARE_STATE_TOPIC, consequence)
+        yield from warn_of_offline_coordinators(SHARE_STATE_TOPIC, consequence)
     return offsets
 
 

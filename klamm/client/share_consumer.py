@@ -6,10 +6,18 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Any, Final
 
-from klamm.client.completeness import warn_of_unread
+from klamm.client.completeness import warn_of_offline_coordinators, warn_of_unread
+from klamm.client.groups import SHARE_STATE_TOPIC
 from klamm.client.operation import Backoff, Incomplete, Operation, Send, TopicLeaders, error_of, naming
 from klamm.client.reading import Consumed, open_batch
-from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, find_topic, no_leader, send_to_coordinator
+from klamm.client.routing import (
+    COORDINATOR_MOVED,
+    LEADER_MOVED,
+    NO_RESPONSE,
+    find_topic,
+    no_leader,
+    send_to_coordinator,
+)
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.share_acknowledge import ShareAcknowledgeRequest
@@ -28,7 +36,8 @@ _REJOIN: Final = frozenset({errors.UNKNOWN_MEMBER_ID, errors.FENCED_MEMBER_EPOCH
 _SESSION_LOST: Final = frozenset(
     {errors.SHARE_SESSION_NOT_FOUND, errors.INVALID_SHARE_SESSION_EPOCH, errors.SHARE_SESSION_LIMIT_REACHED}
 )
-_RETRIED: Final = LEADER_MOVED | NO_RESPONSE | _SESSION_LOST | {errors.UNKNOWN_TOPIC_ID, errors.FENCED_STATE_EPOCH}
+_STATE_CHANGED: Final = frozenset({errors.UNKNOWN_TOPIC_ID, errors.FENCED_STATE_EPOCH})
+_RETRIED: Final = LEADER_MOVED | COORDINATOR_MOVED | NO_RESPONSE | _SESSION_LOST | _STATE_CHANGED
 
 
 class _Session:
@@ -119,6 +128,8 @@ class ShareConsumer:
         yield from warn_of_unread("the records", self._failures)
         for broker_id in list(self._sessions):
             yield from self._acknowledge(broker_id, closes=True)
+        if self._epoch != _OPENS and not self._had_records:  # without its state, a partition just looks idle
+            yield from warn_of_offline_coordinators(SHARE_STATE_TOPIC, "records may be missing")
         if self._epoch != _OPENS:
             self._epoch = _CLOSES
             yield from self._send_heartbeat()

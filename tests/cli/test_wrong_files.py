@@ -102,6 +102,7 @@ HUGE = {
     "kafka-consumer-groups": Kind(
         "kafka-consumer-groups -b SERVER --reset-offsets --group g --dry-run --from-file wrong"
     ),
+    "kafka-leader-election": Kind("kafka-leader-election -b SERVER --election-type unclean --path-to-json-file wrong"),
     "kit baseline": Kind(f"{KIT} --baseline wrong"),
     "kit report": Kind(f"{KIT} --resume --json wrong"),
     "kit password": Kind(f"{KIT} --sasl PLAIN --user u --password-file wrong"),

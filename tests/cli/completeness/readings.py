@@ -67,6 +67,11 @@ COMMANDS = [
     Reading("kafka-consumer-groups --describe --all-groups"),
     Reading("kafka-consumer-groups --describe --group old --group new"),
     Reading("kafka-consumer-groups --reset-offsets --all-groups --all-topics --to-latest --dry-run"),
+    Reading("kafka-configs --describe --entity-type groups"),
+    Reading("kafka-share-groups --list --state"),
+    Reading("kafka-share-groups --describe --all-groups"),
+    Reading("kafka-share-groups --describe --group workers"),
+    Reading("kafka-share-groups --reset-offsets --group workers --all-topics --to-current --dry-run"),
     Reading("kafka-get-offsets --topic orders"),
     Reading("kafka-acls --list"),
     Reading("kafka-delegation-tokens --describe"),
@@ -104,9 +109,12 @@ ROUTES = [
     Reading("/api/connections", r"(?s).+", is_about_brokers=True),
     Reading("/api/observations", r"(?s).+", is_about_brokers=True),
 ]
-COMMITTING = Reading("consume orders --group reader --idle 0.1")
-"""It comes last, because it changes the lag that other readings show."""
-READINGS = [*COMMANDS, *ROUTES, COMMITTING]
+CONSUMING = [
+    Reading("consume orders --group reader --idle 0.1"),
+    Reading("kafka-console-share-consumer --topic orders --group sharer --max-messages 10 --timeout-ms 2000"),
+]
+"""These come last, because they change the groups that other readings show."""
+READINGS = [*COMMANDS, *ROUTES, *CONSUMING]
 
 NOT_READING = {
     "changes the cluster": [
@@ -114,6 +122,7 @@ NOT_READING = {
         "groups delete-offsets", "groups delete", "schemas register", "schemas delete",
         "acls create", "users create", "users update",
         "users delete", "quotas set", "quotas delete", "cluster restart", "cluster hand-over", "kafka-console-producer",
+        "kafka-leader-election",
         "/api/records/encode", "/api/records/copy", "/api/topic/delete", "/api/topic/empty", "/api/topic/recreate",
         "/api/topic/partitions", "/api/group/offsets", "/api/group/forget", "/api/group/delete", "/api/acls/delete",
     ],

@@ -52,7 +52,8 @@ CONFIG = {
 PERMISSIONS = [
     "--allow-principal alice --allow-principal bob --topic orders --topic payments --topic refunds --operation read",
     "--allow-principal alice --topic refunds --operation write",
-    "--allow-principal alice --operation read --group reader " + " ".join(f"--group {name}" for name in GROUPS),
+    "--allow-principal alice --operation read --group reader --group sharer "
+    + " ".join(f"--group {name}" for name in GROUPS),
     "--allow-principal bob --cluster --operation alter",
 ]
 """The commands' ordinary user is alice. The console's is bob, because it requires ALTER on the cluster."""
@@ -171,6 +172,7 @@ class Shop:
         for permission in PERMISSIONS:
             self.change(f"acls create {permission}")
         self.change("quotas set --client-id other producer_byte_rate=1000000")
+        self.change("kafka-configs --alter --group sharer --add-config share.auto.offset.reset=earliest")
         self.rewind_reader()
 
     def _admin_access(self):
@@ -178,6 +180,7 @@ class Shop:
 
     def rewind_reader(self):
         self.cluster.seek("reader", "orders", to="earliest")
+        self.command("groups delete sharer", "admin")  # it does not exist before the first reading
 
     def change(self, line):
         result = self.command(line, "admin")
