@@ -93,7 +93,7 @@ def test_configs(tool) -> None:
     for refused, message in (
         (["--alter", *entity, "--add-config", "no.such=1"], "no.such"),
         (["--alter", *entity], "At least one of --add-config"),
-        (["--describe", "--entity-type", "groups"], "--entity-type groups is not supported"),
+        (["--describe", "--entity-type", "broker-loggers"], "--entity-type broker-loggers is not supported"),
         (["--describe", "--broker", "x"], "must be a valid integer broker id"),
     ):
         status, _, err = tool("kafka-configs", *refused)
