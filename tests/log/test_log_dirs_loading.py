@@ -227,6 +227,20 @@ def test_a_clean_start_has_nothing_to_complain_of(harness: Any, caplog: Any) -> 
     assert [r.message for r in caplog.records if r.levelname != "INFO"] == []
 
 
+def test_a_partition_that_a_clean_shutdown_has_not_seen_is_recovered(harness: Any) -> None:
+    dirs = harness.started()
+    log = dirs.create("t", 0, ID, LogConfig())
+    harness.append(log, harness.batch(2))
+    dirs.close(7)
+    dirs = harness.started()
+    harness.append(dirs.logs["t", 0], harness.batch(1), epoch=1)
+    dirs.release()  # a crash, before the new epoch is in its checkpoint file
+    harness.disk.rename("/data/t-0", "/t-0")
+    harness.started().close(8)
+    harness.disk.rename("/t-0", "/data/t-0")
+    assert harness.started().logs["t", 0].end_offset_for_epoch(0) == (0, 2)
+
+
 def test_a_start_without_descriptors_changes_nothing(harness: Any) -> None:
     """Partitions that were not loaded would start empty, and records that were deleted from them would be back."""
     harness.disk = disk = FaultyDisk()

@@ -134,13 +134,15 @@ class LogLoader:
                 self.strays.append((directory, name, parsed))
             return
         is_checked = key not in plan.unchecked
+        # A directory that was put back after the shutdown has no recovery point, and may come from a crash.
+        was_closed = plan.is_clean and key in plan.recovery_points
         log = recovery.open_log(
             directory,
             path,
             *key,
             self._config_of(parsed.topic),
             stored_topic_id=topic_id,
-            is_clean=plan.is_clean and is_checked,
+            is_clean=was_closed and is_checked,
             recovery_point=plan.recovery_points.get(key, 0) if is_checked else 0,
             log_start_offset=plan.log_starts.get(key, 0) if is_checked else 0,
             high_watermark=plan.high_watermarks.get(key, 0),

@@ -177,11 +177,13 @@ def _settings(
 ) -> PartitionSettings:
     topic, _, index = name.rpartition("-")
     key = topic, int(index)
+    recovery_points = checked.checkpoints.get(checkpoint.RECOVERY_POINT, {})
+    was_open = key in recovery_points or topic == checkpoint.METADATA_TOPIC  # as in `dirs/loading.py`
     return PartitionSettings(
-        is_clean=checked.is_clean,
+        is_clean=checked.is_clean and was_open,
         is_running=checked.is_running,
         is_deep=is_deep,
-        recovery_point=checked.checkpoints.get(checkpoint.RECOVERY_POINT, {}).get(key, 0),
+        recovery_point=recovery_points.get(key, 0),
         high_watermark=checked.checkpoints.get(checkpoint.HIGH_WATERMARK, {}).get(key, 0),
         log_start_offset=checked.checkpoints.get(checkpoint.LOG_START_OFFSET, {}).get(key, 0),
         cleaned_offset=checked.checkpoints.get(checkpoint.CLEANER_OFFSET, {}).get(key, 0),
