@@ -18,6 +18,12 @@ TopicPartition = tuple[str, int]
 """The name of a topic and the index of one of its partitions."""
 
 
+class Locator(Protocol):
+    """Translates the nodes' registered addresses for one client."""
+
+    def locate(self, node_id: int, host: str, port: int) -> tuple[str, int]: ...
+
+
 class ReachedAddress(NamedTuple):
     """The host and port at which a client has connected to this node. `node_id` is this node's id."""
 
@@ -45,7 +51,7 @@ class AddressLookups(Protocol):
     def found_coordinator(self, context: RequestContext, node_id: int) -> None: ...
 
 
-def located(reached: ReachedAddress | None, node_id: int, host: str, port: int) -> tuple[str, int]:
+def located(reached: Locator | None, node_id: int, host: str, port: int) -> tuple[str, int]:
     """Return a node's address for a client. If `reached` is None, that is the registered address."""
     return (host, port) if reached is None else reached.locate(node_id, host, port)
 
@@ -114,7 +120,7 @@ class RequestContext:
         listener_name: str,
         connection_id: int,
         principal: str = ANONYMOUS,
-        reached: ReachedAddress | None = None,
+        reached: Locator | None = None,
         lookups: AddressLookups | None = None,
         *,
         is_encrypted: bool = False,
@@ -125,8 +131,8 @@ class RequestContext:
     ) -> None:
         """Create a request context.
 
-        - `reached` is the address at which the client connected. It is None if the listener gives its clients the
-          nodes' registered addresses.
+        - `reached` says where the client can reach each node, given the address at which it connected. It is None if
+          the client gets the nodes' registered addresses.
         - `is_encrypted` means that this process reads the response to encrypt it, so the response must not contain
           views of memory-mapped files.
         - `is_token` means that the client has authenticated with a delegation token.

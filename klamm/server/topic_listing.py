@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
-from klamm.kproto.request import ReachedAddress, located
+from klamm.kproto.request import Locator, located
 from klamm.kproto.uuids import uuid_text
 from klamm.metadata.image.cluster import ClusterImage, Endpoint
 from klamm.metadata.image.partition import PartitionRegistration
@@ -39,12 +39,11 @@ class BrokerAddress(NamedTuple):
 
 
 def broker_addresses(
-    cluster: ClusterImage, listener_name: str, reached: ReachedAddress | None = None, *, include_fenced: bool = False
+    cluster: ClusterImage, listener_name: str, reached: Locator | None = None, *, include_fenced: bool = False
 ) -> list[BrokerAddress]:
     """Return the addresses of the brokers that have this listener.
 
-    `reached` is the address at which the client connected to this node. If it is None, the registered addresses are
-    returned.
+    `reached` translates them for the client. If it is None, the registered addresses are returned.
     """
     addresses = []
     for broker in cluster.brokers.values():

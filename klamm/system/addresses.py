@@ -9,14 +9,14 @@ from __future__ import annotations
 import errno
 import re
 import threading
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.system.port_map import PortMap
+    from klamm.system.port_map import Locators, PortMap
 
 _HOST_PORT: Final = r"(?:[0-9a-zA-Z\-%._]*://)?\[?([0-9a-zA-Z\-%._:]*)\]?:([0-9]+)"
 _HOST: Final = r"[0-9a-zA-Z\-%._:]*"
@@ -30,6 +30,8 @@ class Address(NamedTuple):
 
 class _Current(threading.local):
     port_map: PortMap | None = None
+    locators: Mapping[str, Locators] = {}
+    """By listener name, for the listeners whose clients may be outside the container."""
 
 
 CURRENT: Final = _Current()

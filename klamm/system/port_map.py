@@ -10,8 +10,11 @@ import errno
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
+    import asyncio
     import socket
     from collections.abc import Mapping
+
+    from klamm.kproto.request import Locator
 
 
 class PortMap(Protocol):
@@ -23,6 +26,14 @@ class PortMap(Protocol):
 
     def address(self, host: str, port: int) -> tuple[str, int]:
         """Return the real address for an address inside the container. Raises OSError if it leads nowhere."""
+        ...
+
+
+class Locators(Protocol):
+    """Decides which addresses of the brokers each client of one listener gets."""
+
+    def of(self, transport: asyncio.BaseTransport | None) -> Locator | None:
+        """Return None if the client should get the registered addresses."""
         ...
 
 

@@ -31,10 +31,10 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
     from klamm.server.network.address_hint import AddressHint
-    from klamm.server.network.auto_advertise import ReachedAddresses
     from klamm.server.network.connection import Connection
     from klamm.server.network.responses import Encoded
     from klamm.server.network.routes import HandlerResult
+    from klamm.system.port_map import Locators
 
 GREETING_BYTES_MAX: Final = 512
 _CLIENT_ID_AT: Final = 8
@@ -59,7 +59,7 @@ class Dispatcher:
         listener_name: str,
         kind: int,
         steps: Scope | None = None,
-        reached: ReachedAddresses | None = None,
+        reached: Locators | None = None,
         hint: AddressHint | None = None,
     ) -> None:
         self._broker = broker

@@ -28,7 +28,7 @@ from klamm.server.network.request_counts import is_service
 from klamm.server.quotas.connection_limits import connection_limits
 from klamm.server.quotas.connection_quotas import ConnectionQuotas
 from klamm.server.security.outgoing import follow_stores
-from klamm.system.addresses import address_text, port_chosen_by
+from klamm.system.addresses import CURRENT, address_text, port_chosen_by
 from klamm.system.tcp import ExactHost
 
 if TYPE_CHECKING:
@@ -96,7 +96,7 @@ class NodeListeners:
 
     def _new(self, endpoint: ConfiguredEndpoint, kind: int) -> Listener:
         is_for_clients = kind == apis.BROKER
-        reached, hint = None, AddressHint(self._broker) if is_for_clients else None
+        reached, hint = CURRENT.locators.get(endpoint.name), AddressHint(self._broker) if is_for_clients else None
         if self._broker.config.listeners.is_open_to_all(endpoint):
             from klamm.server.network.auto_advertise import ReachedAddresses, port_mapping_sources
 
