@@ -21,10 +21,9 @@ from klamm.testcontainers.real_containers import RealContainers
 from klamm.testcontainers.real_engine import IDENTITY, IDENTITY_QUERY
 
 _PING_HEADERS: Final = (("Api-Version", descriptions.API_VERSION), ("Ostype", "linux"))
-_ENGINE_GROUPS: Final = (
-    "images", "auth", "commit", "system", "distribution", "plugins", "swarm", "nodes", "services", "tasks", "secrets",
-    "configs",
-)  # fmt: skip
+_ENGINE_OBJECTS: Final = ("plugins", "nodes", "services", "tasks", "secrets", "configs")
+"""What only a real engine has. `docker inspect` looks for a name among them, and goes on only after a 404."""
+_ENGINE_GROUPS: Final = ("images", "auth", "commit", "system", "distribution", "swarm", *_ENGINE_OBJECTS)
 """The parts of Docker's API that have requests which only a real engine serves."""
 
 
@@ -76,6 +75,8 @@ class Api:
                 return self._inventory.events.respond(request)
         if self._inventory.engine is not None:
             return None
+        if group in _ENGINE_OBJECTS and rest and request.method in ("GET", "DELETE") and rest != "privileges":
+            raise ApiError(404, f"No such {group.removesuffix('s')}: {rest.removesuffix('/json')}")
         match path:
             case "_ping":
                 return Response(200, b"OK", TEXT, _PING_HEADERS)

@@ -10,7 +10,7 @@ from typing import Final
 
 from klamm import __version__
 from klamm.server.config.sources.profiles import DEFAULT_HOST
-from klamm.testcontainers.container import EXITED, PAUSED, RESTARTING, Container
+from klamm.testcontainers.container import EXITED, PAUSED, RESTARTING, RUNNING, Container
 from klamm.testcontainers.creation import command_of, image_volumes
 from klamm.testcontainers.health import Health, HealthStatus
 from klamm.testcontainers.images import Image
@@ -110,15 +110,20 @@ def _health(health: Health) -> dict[str, object]:
 
 
 def _status_text(container: Container) -> str:
-    """Return the column STATUS of `docker ps`."""
+    """Return the column STATUS of `docker ps`. In no state may a skipped service look as if it had run."""
+    if container.kind == SKIPPED and container.status == RUNNING:
+        return "Up (skipped)"
+    text = _dockers_status_text(container)
+    return f"{text} (skipped)" if container.kind == SKIPPED else text
+
+
+def _dockers_status_text(container: Container) -> str:
     if container.status in (EXITED, RESTARTING):
         return f"{container.status.title()} ({container.exit_code})"
     if not container.is_up:
         return "Created"
     if container.status == PAUSED:
         return "Up (Paused)"
-    if container.kind == SKIPPED:
-        return "Up (skipped)"
     if container.health is None:
         return "Up"
     if container.health.status is HealthStatus.STARTING:

@@ -301,6 +301,9 @@ def test_query_parameters_apply(endpoint):
         ("POST", "/volumes/prune", 400, "does not prune volumes"),
         ("GET", "/nothing", 404, "page not found"),
         ("GET", "/system/df", 400, "needs a container engine"),
+        ("GET", "/plugins/missing/json", 404, "No such plugin: missing"),
+        ("GET", "/services/missing", 404, "No such service: missing"),
+        ("POST", "/services/create", 400, "needs a container engine"),
     ],
 )
 def test_only_a_request_for_an_engine_asks_for_one(endpoint, method, path, status, text):

@@ -47,6 +47,8 @@ def test_a_skipped_service_exits_once_a_service_of_its_project_waits_for_that(en
     assert migrate.wait(timeout=60)["StatusCode"] == 0
     assert endpoint.docker.containers.list(filters={"status": "exited"}) == [migrate]
     assert db in endpoint.docker.containers.list()
+    statuses = {each["Id"]: each["Status"] for each in endpoint.docker.api.containers(all=True)}
+    assert (statuses[migrate.id], statuses[db.id]) == ("Exited (0) (skipped)", "Up (skipped)")
 
 
 @pytest.mark.parametrize("given", [{}, labels("db", oneoff="True")])
