@@ -27,7 +27,7 @@ examples:
   klamm testcontainers -- pytest
   klamm testcontainers -- mvn test
   klamm testcontainers --socket ~/.klamm.sock --console
-  klamm testcontainers --socket ~/.klamm.sock --skip-others
+  klamm testcontainers --socket ~/.klamm.sock --skip-others --advertise-localhost
   klamm testcontainers --image registry.example.com/our-kafka=kafka -- go test ./..."""
 HOST_VARIABLES: Final = ("TESTCONTAINERS_HOST_OVERRIDE", "TC_HOST")
 """The variables that tell Testcontainers where published ports are."""
@@ -62,6 +62,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--skip-others",
         action="store_true",
         help="run nothing for a Compose service that neither klamm nor a container\nengine can run, but report success",
+    )
+    parser.add_argument(
+        "--advertise-localhost",
+        action="store_true",
+        help="tell clients on this machine localhost and the published port, if a\n"
+        "broker advertises only addresses such as kafka:9092",
     )
     parser.add_argument(
         "--image",
@@ -130,6 +136,7 @@ def run(args: argparse.Namespace) -> int:
         "has_console": args.console,
         "has_control": args.control,
         "skips_others": args.skip_others,
+        "advertises_localhost": args.advertise_localhost,
     }
     arguments = ["-P", "-m", "klamm.testcontainers", json.dumps(options)]
     if not command:

@@ -18,6 +18,7 @@ from klamm.testcontainers.errors import ApiError, Refused
 from klamm.testcontainers.events import Events
 from klamm.testcontainers.files import Files
 from klamm.testcontainers.health import Health, HealthStatus
+from klamm.testcontainers.host_clients import RegisteredAddress, serve_host_clients
 from klamm.testcontainers.networks import Network
 from klamm.testcontainers.nodes import Node
 from klamm.testcontainers.options import Options
@@ -47,12 +48,13 @@ class Host(Protocol):
     """What a container needs from the endpoint."""
 
     options: Options
+    containers: dict[str, Container]
     events: Events
     schema_stores: Stores
     zookeeper_clusters: ZooKeeperClusters
 
-    def host_ports(self) -> list[int]:
-        """Return the ports on this machine that lead to a service in any of klamm's containers."""
+    def host_ports(self) -> Mapping[int, int]:
+        """Return `Ports.served_on_host` for all of klamm's containers."""
         ...
 
     def all_labels(self) -> list[Mapping[str, str]]:
@@ -102,6 +104,8 @@ class Container:
         self.stdin = asyncio.StreamReader()
         self.is_stdin_attached = False
         self.ports = Ports(self._reachable, host.host_ports, is_on_host=spec.network_mode == "host")
+        self.localhost_ports: Mapping[RegisteredAddress, int | None] = {}
+        """The port that `--advertise-localhost` gives clients for each of the broker's addresses, or None to keep it."""
         self.status: str = CREATED
         self.exit_code = 0
         self.error = ""
@@ -210,7 +214,8 @@ class Container:
 
     async def start_node(self, node: Node) -> None:
         self.nodes.append(node)
-        await node.start(self.ports, partial(self.output.write, STDOUT), self.end_with_node)
+        on_config = partial(serve_host_clients, self) if self.host.options.advertises_localhost else None
+        await node.start(self.ports, partial(self.output.write, STDOUT), self.end_with_node, on_config)
         for line in tool_lines(node, self.ports.published):
             self.log(line)
             self.host.tell(self, line)

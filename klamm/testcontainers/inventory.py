@@ -75,8 +75,9 @@ class Inventory:
             found.append((peer, names))
         return found
 
-    def host_ports(self) -> list[int]:
-        return [port for each in list(self.containers.values()) for port in each.ports.served_on_host()]
+    def host_ports(self) -> dict[int, int]:
+        served = [each.ports.served_on_host() for each in list(self.containers.values())]
+        return {number: real for each in served for number, real in each.items()}
 
     def all_labels(self) -> list[Mapping[str, str]]:
         labels = [each.spec.labels for each in self.containers.values()]

@@ -28,6 +28,7 @@ from klamm.testing.cluster_thread import ClusterThread
 if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.metadata.raft.voters import Voter
+    from klamm.server.config.broker_config import BrokerConfig
 
 INITIAL_CONTROLLERS: Final = "klamm initial controllers"
 """The key in a node's variables for the voters of a new dynamic quorum."""
@@ -116,10 +117,17 @@ class Node:
         self._resumed: threading.Event | None = None
         self._is_stopping = False
 
-    async def start(self, ports: PortMap, write: Callable[[bytes], None], on_end: Callable[[str], None]) -> None:
+    async def start(
+        self,
+        ports: PortMap,
+        write: Callable[[bytes], None],
+        on_end: Callable[[str], None],
+        on_config: Callable[[BrokerConfig], None] | None = None,
+    ) -> None:
         """Start the node, and wait until it serves. Raises Refused.
 
         `write` gets its log. If the node later stops by itself, `on_end` gets the reason for the failure, or "".
+        `on_config` runs on the node's thread, before the node listens.
         """
         loop = asyncio.get_running_loop()
 
@@ -131,6 +139,8 @@ class Node:
             planned = plan_cluster(self.spec, self.environ)
             (node,) = planned.nodes
             config = node.config()
+            if on_config is not None:
+                on_config(config)
             self.log_dir = Path(config.log_dirs[0]).resolve()
             if planned.seed is not None and self._running_brokers is not None:
                 default = config.int("default.replication.factor")

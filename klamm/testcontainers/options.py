@@ -19,3 +19,4 @@ class Options(NamedTuple):
     has_console: bool
     has_control: bool
     skips_others: bool = False
+    advertises_localhost: bool = False

@@ -30,9 +30,13 @@ class Ports:
     """
 
     def __init__(
-        self, reachable: Callable[[], Mapping[str, Ports]], host_ports: Callable[[], list[int]], *, is_on_host: bool
+        self,
+        reachable: Callable[[], Mapping[str, Ports]],
+        host_ports: Callable[[], Mapping[int, int]],
+        *,
+        is_on_host: bool,
     ) -> None:
-        """`reachable` returns the ports of each host name, and `host_ports` the published ones of all containers.
+        """`reachable` returns the ports of each host name, and `host_ports` the `served_on_host` of all containers.
 
         With `is_on_host`, every port keeps its number.
         """
@@ -41,6 +45,9 @@ class Ports:
         self._is_on_host = is_on_host
         self._lock = threading.Lock()
         self._sockets: dict[int, list[socket.socket]] = {}
+        self._separated: set[int] = set()
+        self._private: dict[int, list[socket.socket]] = {}
+        """The sockets to which containers connect in place of a separated port's published ones."""
         self._unused: list[socket.socket] = []
         self._reservations = Reservations(is_for_test=True)
         self._random: dict[int, int] = {}
@@ -93,37 +100,52 @@ class Ports:
             )
         return sockets
 
+    def on_host(self, port: int) -> list[int]:
+        """Return the ports on this machine that lead to one of the container's."""
+        return [port] if self._is_on_host else self.published.get(port, [])
+
+    def separate(self, port: int) -> None:
+        """Give containers their own sockets for a published port, so that its server can tell them from others.
+
+        All connections come from loopback, so only the port at which one arrives can show who has opened it.
+        """
+        with self._lock:
+            self._separated.add(port)
+
     def sockets(self, port: int) -> tuple[int, list[socket.socket]]:
         with self._lock:
             if port not in self._sockets:
                 sockets = _listening(port if self._is_on_host else 0)
                 port = port or port_of(sockets[0])
                 self._sockets[port] = sockets
+            if port in self._separated and port not in self._private:
+                self._private[port] = _listening(0)
             self.used.add(port)
-            return port, [each.dup() for each in self._sockets[port]]
+            return port, [each.dup() for each in (*self._sockets[port], *self._private.get(port, ()))]
+
+    def _for_containers(self, port: int) -> int:
+        return port_of((self._private.get(port) or self._sockets[port])[0])
 
     def addresses(self) -> dict[str, int]:
         """Return the port on this machine for each `host:port` that the container can connect to."""
         table: dict[str, int] = {}
         for host, ports in self._reachable().items():
             with ports._lock:
-                table |= {f"{host}:{port}": port_of(ports._sockets[port][0]) for port in ports.used}
+                table |= {f"{host}:{port}": ports._for_containers(port) for port in ports.used}
             if ports.advertises_machine:
-                for number in ports.served_on_host():
-                    table |= {f"{name}:{number}": number for name in _HOST_NAMES}
+                for number, real in ports.served_on_host().items():
+                    table |= {f"{name}:{number}": real for name in _HOST_NAMES}
         of_all = self._host_ports()
         # The broker may send its own tools to the address that it advertises to tests.
         local = of_all if self._is_on_host else self.served_on_host()
-        published = {f"{host}:{number}": number for host in _HOST_NAMES for number in local}
-        published |= {f"{host}:{number}": number for host in HOST_ALIASES for number in of_all}
+        published = {f"{host}:{number}": real for host in _HOST_NAMES for number, real in local.items()}
+        published |= {f"{host}:{number}": real for host in HOST_ALIASES for number, real in of_all.items()}
         return published | table
 
-    def served_on_host(self) -> list[int]:
-        """Return the ports on this machine that lead to a service of the container."""
+    def served_on_host(self) -> dict[int, int]:
+        """Return each port on this machine that leads to a service, with the one that containers use in its place."""
         with self._lock:
-            if self._is_on_host:
-                return [port_of(self._sockets[port][0]) for port in self.used]
-            return [number for port in self.used for number in self.published.get(port, ())]
+            return {number: self._for_containers(port) for port in self.used for number in self.on_host(port)}
 
     def address(self, host: str, port: int) -> tuple[str, int]:
         return look_up(self.addresses(), host, port)
@@ -148,10 +170,11 @@ class Ports:
         for listening in self._unused:
             asyncio.get_running_loop().remove_reader(listening)
         with self._lock:
-            for sockets in self._sockets.values():
+            for sockets in (*self._sockets.values(), *self._private.values()):
                 for listening in sockets:
                     listening.close()
             self._sockets, self._unused, self.used = {}, [], set()
+            self._private, self._separated = {}, set()
 
     def release(self) -> None:
         self._reservations.release()

@@ -59,7 +59,7 @@ class Controller:
         self.is_stopping = False
         self._brokers: list[Container] = []
         self._secret = new_secret(SystemEntropy())
-        self._ports = Ports(reachable=dict, host_ports=list, is_on_host=False)
+        self._ports = Ports(reachable=dict, host_ports=dict, is_on_host=False)
         _, sockets = self._ports.sockets(_PORT)  # a broker that is ready sooner waits in the backlog
         for each in sockets:
             each.close()
