@@ -212,8 +212,8 @@ def _log_dirs(container: Container, addresses: list[tuple[str, int]]) -> dict[st
     """Return the first log directory of each ready broker at the addresses, by its id."""
     log_dirs = {}
     for host, port in addresses:
-        server = container.find(host)
-        if server is None or port not in server.open_ports:
+        server = container.find_server(host, port)
+        if server is None:
             continue
         broker = _broker_behind(server)
         if broker is not None and broker.nodes and broker.nodes[0].is_ready:

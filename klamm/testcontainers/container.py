@@ -23,7 +23,7 @@ from klamm.testcontainers.networks import Network
 from klamm.testcontainers.nodes import Node
 from klamm.testcontainers.options import Options
 from klamm.testcontainers.output import STDERR, STDOUT, Output, now_s
-from klamm.testcontainers.ports import Ports
+from klamm.testcontainers.ports import HOST_ALIASES, Ports
 from klamm.testcontainers.stores import Stores
 from klamm.testcontainers.volumes import Volume
 from klamm.tuples import NamedTuple
@@ -105,7 +105,7 @@ class Container:
         self.is_stdin_attached = False
         self.ports = Ports(self._reachable, host.host_ports, is_on_host=spec.network_mode == "host")
         self.localhost_ports: Mapping[RegisteredAddress, int | None] = {}
-        """The port that `--advertise-localhost` gives clients for each of the broker's addresses, or None to keep it."""
+        """The port that `--advertise-localhost` gives clients for each of the broker's addresses. None keeps it."""
         self.status: str = CREATED
         self.exit_code = 0
         self.error = ""
@@ -178,6 +178,15 @@ class Container:
         """Return the running container that a host name leads to."""
         ports = self._reachable().get(host_name.lower())
         return next((peer for peer, _ in [(self, ()), *self.host.peers(self)] if peer.ports is ports), None)
+
+    def find_server(self, host_name: str, port: int) -> Container | None:
+        """Return the container that has an open port at an address, which may be a published port of this machine."""
+        if host_name.lower() in HOST_ALIASES:
+            for each in self.host.containers.values():
+                if any(port in each.ports.on_host(own) for own in each.open_ports):
+                    return each
+        server = self.find(host_name)
+        return server if server is not None and port in server.open_ports else None
 
     # -- for the container's programs --
 

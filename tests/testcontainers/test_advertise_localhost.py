@@ -96,6 +96,8 @@ def test_containers_keep_the_name_of_this_machine(endpoint):
     wait_for_log(broker(endpoint, variables, {9094: port}))
     assert told(port) == {1: ("localhost", port)}
     assert told_inside(endpoint.run(command="sleep infinity"), address) == [address]
+    variables = {"SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS": f"PLAINTEXT://{address}"}
+    wait_for_log(endpoint.run("confluentinc/cp-schema-registry", environment=variables), "Server started")
 
 
 def test_a_container_in_this_machines_network(endpoint):
