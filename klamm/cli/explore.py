@@ -23,7 +23,7 @@ from klamm.system.plain_text import plain
 _EPILOG: Final = """\
 The command gets the cluster's address in KAFKA_BOOTSTRAP_SERVERS, and in place of {bootstrap_servers}.
 
-Exit status: 0 nothing is lost or stuck, 1 findings, 2 the application cannot be explored or no fault has struck.
+Exit status: 0 nothing fails, 1 a finding or gap fails, 2 the application cannot be explored or no fault has struck.
 
 examples:
   klamm explore --seed orders.toml -- python billing.py
@@ -59,7 +59,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--quick", action="store_true", help="try only the faults that find the most bugs, and list the others")
     add("--exactly-once", action="store_true", help="also fail for duplicates and for reading aborted records")
     add("--strict", action="store_true", help="like --fail-on untested, except for the gaps that upgrades have added")
-    text = "also fail for this verdict, such as reordered, blocked or untested; can be repeated"
+    text = "also fail for a verdict such as reordered or untested, or for the fault missing-field; can be repeated"
     add("--fail-on", **many, metavar="VERDICT", help=text)
     add("--accept", type=Path, metavar="FILE", help="known findings that do not fail, as lines or as a --json file")
     add("--replay", action="append", metavar="FAULT", help="run only this fault, and print its timeline")
@@ -119,9 +119,8 @@ def _option(name: str) -> str:
 def run(given: argparse.Namespace) -> int:
     from klamm.explore import html, progress, text
     from klamm.explore.command_search import explore
-    from klamm.explore.policy import NOTHING_TESTED, Policy, read_accepted, read_verdicts
+    from klamm.explore.policy import NOTHING_TESTED, Policy, read_accepted, read_fail_on
     from klamm.explore.summary import has_failed, has_struck, summarize
-    from klamm.explore.verdicts import FINDINGS
     from klamm.system.processes import interrupt_once_on_stop
     from klamm.testing import ClusterError, KlammWarning
 
@@ -131,8 +130,8 @@ def run(given: argparse.Namespace) -> int:
         _check_result_files(args)
         options = _options(args)
         accepted = read_accepted("--accept", args.accept)
-        policy = Policy(accepted, args.exactly_once, args.strict, read_verdicts(args.fail_on))
-        options = options._replace(failing=[verdict for verdict in FINDINGS if policy.fails_for(verdict)])
+        policy = Policy(accepted, args.exactly_once, args.strict, read_fail_on("--fail-on", args.fail_on))
+        options = options._replace(failing=policy.failing)
         replay_of = partial(_replay, given)
         interrupt_once_on_stop()
         warnings.simplefilter("ignore", KlammWarning)  # these warnings concern klamm's own control calls

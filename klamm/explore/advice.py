@@ -2,16 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from klamm.explore.faults.fault import ABORTS, OFFSET_GAPS, Kind
 from klamm.explore.faults.in_the_log import ODD_KEY
 from klamm.explore.verdicts import Verdict
+from klamm.system.humanize import counted
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
+
+
+class WeakWrites(NamedTuple):
+    """The writes to a topic with `acks` 0 or 1. `unstored` records seemed written, but are not in the topic."""
+
+    topic: str
+    acks: int
+    unstored: int
 
 
 class Evidence(NamedTuple):
@@ -23,6 +32,7 @@ class Evidence(NamedTuple):
       interruption, it had done so before the restart. klamm knows of no store in which the record could have waited.
     - `was_redelivered`: the application has got that input again, and still has written nothing for it.
     - `is_total`: the finding is about the last value of a key.
+    - `weak_writes`: the writes without acks=all that lead to the lost output.
     """
 
     kind: Kind
@@ -38,6 +48,7 @@ class Evidence(NamedTuple):
     has_failed_transaction: bool = False
     has_open_transaction: bool = False
     reads_uncommitted: bool = False
+    weak_writes: Sequence[WeakWrites] = ()
 
 
 class Advice(NamedTuple):
@@ -108,6 +119,22 @@ _READ_COMMITTED: Final = _Fix(
         "kafkajs": "Do not set readUncommitted.",
     },
 )
+_ACKS_ALL: Final = _Fix(
+    "Write with acks=all, and treat the input as done only when its write has succeeded.",
+    {
+        **dict.fromkeys(("librdkafka", "java"), "Set acks=all."),
+        **dict.fromkeys(("kafka-python", "aiokafka"), 'Set acks="all".'),
+        "franz-go": "Set RequiredAcks(AllISRAcks()).",
+        "sarama": "Set Producer.RequiredAcks to WaitForAll.",
+        "kafkajs": "Send with acks: -1.",
+        # klamm does not recognize kafka-go, the one common library in which acks=0 is a default.
+        "": "In kafka-go, a Writer needs RequiredAcks: kafka.RequireAll.",
+    },
+)
+_WITH_ACKS: Final = {
+    0: "so it never learns that a write has failed",
+    1: "so a write succeeds before the followers have it, and a new leader may lack it",
+}
 _ACKNOWLEDGE_LAST: Final = _Fix("Acknowledge an item only when its output is written, or is stored for a retry.")
 _REWIND: Final = _Fix("If a transaction fails, abort it and go back to the committed offsets, or exit.")
 _RETRY_THE_CALL: Final = _Fix(
@@ -118,6 +145,9 @@ _GET_PAST: Final = {
     Kind.TOMBSTONE: _Fix(f"{_SKIP_OR_DIVERT} This one has no value, no headers, and the key {ODD_KEY}."),
     Kind.GARBAGE: _Fix(f"{_SKIP_OR_DIVERT} This one has a binary value, no headers, and the key {ODD_KEY}."),
     Kind.ODD_FIELD: _Fix(f"{_SKIP_OR_DIVERT} This one has an odd value in one field, and the key {ODD_KEY}."),
+    Kind.MISSING_FIELD: _Fix(
+        f"{_SKIP_OR_DIVERT} This one is valid JSON that lacks a field, and has the key {ODD_KEY}."
+    ),
 }
 """In these faults, nothing fails, so only the added record can have stopped the application."""
 
@@ -141,6 +171,13 @@ _HANGING_TRANSACTION: Final = (
     "timeout, so that only a watchdog timer helps"
 )
 _REBALANCES: Final = (Kind.REBALANCE_AT_WRITE, Kind.REBALANCE_AT_COMMIT, Kind.FENCED_MEMBER, Kind.SECOND_MEMBER)
+_CLOSED_CONNECTIONS: Final = (
+    Kind.LOST_RESPONSE,
+    Kind.BROKER_DOWN,
+    Kind.BROKER_RESTART,
+    Kind.LEADER_CHANGE,
+    Kind.BROKER_REMOVED,
+)
 _FAILED_CALLS: Final = (
     Kind.DEPENDENCY_DOWN,
     Kind.DEPENDENCY_STALL,
@@ -180,6 +217,12 @@ def _fix(verdict: Verdict, evidence: Evidence, behaviour: Behaviour) -> _Fix | N
 def _fix_for_a_loss(evidence: Evidence, behaviour: Behaviour) -> _Fix | None:
     if evidence.has_skipped:
         return _EARLIEST
+    # Before the causes below, because with such a write even the right order of the steps loses the record.
+    for topic, acks, unstored in evidence.weak_writes:
+        if unstored:
+            cause = f"The producer writes {topic} with acks={acks}, {_WITH_ACKS[acks]}."
+            fact = f"The topic lacks {counted(unstored, 'record')} that it has sent."
+            return _ACKS_ALL._replace(general=f"{cause} {fact} {_ACKS_ALL.general}")
     if not evidence.has_given_up_input:
         return None
     has_failed_write = evidence.has_refused_write or evidence.has_unanswered_write
@@ -219,6 +262,9 @@ def _usual_causes(verdict: Verdict, evidence: Evidence, behaviour: Behaviour) ->
 
 
 def _causes_of_a_loss(evidence: Evidence, behaviour: Behaviour) -> Iterator[str]:
+    if evidence.kind in _CLOSED_CONNECTIONS:  # a write that dies with its connection is not among the requests
+        for topic in (each.topic for each in evidence.weak_writes if each.acks == 0):
+            yield f"the producer writes {topic} with acks=0, {_WITH_ACKS[0]}"
     has_changed_process = evidence.was_interrupted or evidence.kind == Kind.SECOND_MEMBER
     if evidence.is_total and has_changed_process:
         yield "the state is only in memory or on the local disk"

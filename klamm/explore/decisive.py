@@ -120,6 +120,21 @@ def uncommitted_fetch(requests: Sequence[Request], topics: Sequence[str]) -> Req
     return next((each for each in fetches if any(topic in topics for topic, _ in each.delivered)), None)
 
 
+def count_taken_for_written(writes: Sequence[Request], topic: str) -> int:
+    """Count the records whose write the producer takes for a success: the acknowledged ones, and all with acks=0.
+
+    Those of transactions do not count, because an abort rightly removes them.
+    """
+    return sum(
+        batch.records or 0
+        for each in writes
+        for batch in each.content.batches
+        if batch.topic == topic
+        and not batch.is_transactional
+        and (batch.offset >= 0 or not each.content.expects_response)
+    )
+
+
 def storing_request(requests: Sequence[Request], record: DecodedRecord) -> Request | None:
     """Return the write that has stored an output record. Only a write with a response shows its offsets."""
     for request in requests:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from klamm.explore import decisive
-from klamm.explore.advice import Evidence
+from klamm.explore.advice import Evidence, WeakWrites
 from klamm.explore.behaviour import COMMITS, has_jumped_to_the_end
 from klamm.explore.history import requests_of
 from klamm.explore.outputs import ROWS
@@ -53,11 +53,25 @@ class Investigation:
         if judgement.verdict is not Verdict.LOST:
             sources = decisive.sources_of(records, records_in(run, run.behaviour.inputs))
             return evidence._replace(was_redelivered=any(map(self._was_redelivered, sources)))
+        evidence = evidence._replace(weak_writes=list(self._weak_writes(writes, records)))
         if is_total:  # a total does not show which input is missing
             return evidence._replace(has_skipped=self._has_reset_to_the_end())
         if run.feed.attempts:
             return evidence._replace(has_given_up_input=self._is_given_up(self._acknowledged_ms(records), records))
         return self._with_lost_input(evidence, records)
+
+    def _weak_writes(self, writes: Sequence[Request], lost: Sequence[DecodedRecord]) -> Iterator[WeakWrites]:
+        """Yield the writes without acks=all to the topics that lack output, and to those between the services."""
+        behaviour, observer = self._run.behaviour, self._run.observer
+        topics = {each.topic for each in lost} or behaviour.written  # a failed check names no records
+        for topic in sorted({*topics, *behaviour.internal}.intersection(behaviour.written)):
+            own = [each for each in writes if observer.actual(topic) in each.topics]
+            if any(not each.content.has_acks_all for each in own):
+                acks = 1 if all(each.content.expects_response for each in own) else 0
+                unstored = decisive.count_taken_for_written(own, observer.actual(topic)) - len(
+                    observer.records_of(topic)
+                )
+                yield WeakWrites(topic, acks, max(unstored, 0))
 
     def _with_lost_input(self, evidence: Evidence, lost: Sequence[DecodedRecord]) -> Evidence:
         passed = passed_source(self._run, lost, self._requests)

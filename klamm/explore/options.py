@@ -61,7 +61,7 @@ class Options(NamedTuple):
     budget_s: float = 0
     is_quick: bool = False
     failing: Collection[str] = ()
-    """The verdicts that fail the exploration. `lost` and `stuck` do so even if they are not listed."""
+    """The verdicts and kinds of faults that fail the exploration. `lost` and `stuck` do so even if not listed."""
     stall_s: float | None = None
     """How long a dependency stays silent, if the user has given `--outage`."""
 

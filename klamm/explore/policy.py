@@ -6,6 +6,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
+from klamm.explore.faults.fault import FAILING_ON_REQUEST
 from klamm.explore.verdicts import FAILURES, FINDINGS, NOT_EXACTLY_ONCE, Verdict
 from klamm.system.nesting import parse_json
 from klamm.system.text_files import decode_text, read_limited
@@ -21,12 +22,17 @@ ORDER: Final = "order"
 
 
 class Policy(NamedTuple):
-    """`fail_on` has the values of that option: verdicts, or "untested"."""
+    """`fail_on` has the values of that option: verdicts, "untested", or faults that fail only on request."""
 
     accepted: Accepted = ()
     is_exactly_once: bool = False
     is_strict: bool = False
     fail_on: Collection[str] = ()
+
+    @property
+    def failing(self) -> list[str]:
+        """The value of `Options.failing`."""
+        return [*filter(self.fails_for, FINDINGS), *(kind for kind in FAILING_ON_REQUEST if kind in self.fail_on)]
 
     def fails_for(self, verdict: Verdict) -> bool:
         if verdict in FAILURES or verdict in self.fail_on:
@@ -44,12 +50,13 @@ class Policy(NamedTuple):
         return any((verdict, fault) in self.accepted for fault in faults)
 
 
-def read_verdicts(words: Collection[str]) -> list[str]:
-    """Check the values of `--fail-on`. Raises ValueError."""
-    known = (*FINDINGS, UNTESTED)
+def read_fail_on(
+    option: str, words: Collection[str], known: Collection[str] = (*FINDINGS, UNTESTED, *FAILING_ON_REQUEST)
+) -> list[str]:
+    """Check the values of `--fail-on` or `--klamm-fail-on`. Raises ValueError."""
     for word in words:
         if word.lower() not in known:
-            raise ValueError(f"--fail-on must be one of {', '.join(known)}; not {word!r}")
+            raise ValueError(f"{option} must be one of {', '.join(known)}; not {word!r}")
     return [word.lower() for word in words]
 
 

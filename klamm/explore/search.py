@@ -63,7 +63,11 @@ def judge_run(run: Run, fault: faults.Fault, baseline: Baseline) -> Outcome:
     try:
         ended = ending.carry_out(has_struck=has_struck)
         return Explanation(run, fault, ended, judge(ended.facts), baseline.expectation).outcome()
-    except ClusterError as error:  # for example, a test has stopped a node. An ExploreError ends the exploration.
+    except ClusterError as error:  # for example, a test has stopped a node
+        return incomplete(fault, error)
+    except ExploreError as error:  # for example, the command of `--output` has failed
+        if fault.may_fail(baseline.options.failing):
+            raise
         return incomplete(fault, error)
 
 
@@ -180,7 +184,7 @@ class Search:
     def _confirmed(self, fault: faults.Fault) -> Outcome:
         """Make a run, and repeat it if it has a finding that fails. One that does not come again is no finding."""
         first = self._conclusive(fault)
-        if self.is_replay or not self._needs_confirmation(first):
+        if self.is_replay or not self._needs_confirmation(fault, first):
             return first
         second = self._repeat(fault, first)
         first = first._replace(also=[each for each in first.also if each in _SELF_EVIDENT or each in second.also])
@@ -207,8 +211,10 @@ class Search:
     def _fails(self, verdict: Verdict) -> bool:
         return verdict in FAILURES or verdict in self.baseline.options.failing
 
-    def _needs_confirmation(self, outcome: Outcome) -> bool:
+    def _needs_confirmation(self, fault: faults.Fault, outcome: Outcome) -> bool:
         if outcome.verdict not in FINDINGS or outcome.verdict in _SELF_EVIDENT:
+            return False
+        if not fault.may_fail(self.baseline.options.failing):
             return False
         return any(self._fails(each) and each not in _SELF_EVIDENT for each in (outcome.verdict, *outcome.also))
 

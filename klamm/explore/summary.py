@@ -81,7 +81,7 @@ def summarize(search: Search, policy: Policy, replay_of: Callable[[str], str]) -
         "inputs": baseline.behaviour.inputs,
         "outputs": baseline.expectation.topics,
         "client": baseline.behaviour.client,
-        "notes": list(_notes(search, policy, gaps)),
+        "notes": [*_notes(search, policy, gaps), *_ways_to_fail(search, policy, findings)],
         "observations": list(baseline.observations),
         "findings": findings,
         "runs": [_run(each, has_timeline=search.is_replay) for each in outcomes],
@@ -111,7 +111,7 @@ def finding_of(fault: Fault, outcome: Outcome, policy: Policy, replay: str) -> F
         "output": outcome.output,
         "timeline": _timeline(outcome),
         "is_accepted": is_accepted,
-        "is_failure": any(map(policy.fails_for, unaccepted)),
+        "is_failure": fault.may_fail(policy.fail_on) and any(map(policy.fails_for, unaccepted)),
         "replay": replay,
     }
 
@@ -131,10 +131,12 @@ def _gaps(search: Search, policy: Policy, findings: Sequence[FindingJson]) -> It
     for run in search.outcomes:
         if any(policy.fails_for(each) and not policy.accepts(each, run.fault) for each in run.also):
             failed.add(run.fault)
+    spared = {name for name, fault in search.plan.by_name.items() if not fault.may_fail(policy.fail_on)}
     for subject, reason, remedy, is_new in gaps:
         # Whoever accepts a loss also accepts a doubt about it.
         is_accepted = subject in skipped or policy.accepts(UNTESTED, subject) or policy.accepts(Verdict.LOST, subject)
-        is_failure = (subject in failed or policy.fails_for_gap(subject, is_new=is_new)) and not is_accepted
+        is_failure = subject in failed or policy.fails_for_gap(subject, is_new=is_new)
+        is_failure = is_failure and not is_accepted and subject not in spared
         yield GapJson(subject=subject, reason=reason, remedy=remedy, is_accepted=is_accepted, is_failure=is_failure)
 
 
@@ -149,6 +151,17 @@ def _notes(search: Search, policy: Policy, gaps: Sequence[GapJson]) -> Iterator[
     unknown = sorted(name for name in named if name.partition("@")[0] not in known)
     if unknown and not search.baseline.abilities.is_test:  # under pytest, one file serves all tests
         yield f"The file of --accept names faults that this application does not have: {', '.join(unknown)}."
+
+
+def _ways_to_fail(search: Search, policy: Policy, findings: Sequence[FindingJson]) -> Iterator[str]:
+    """Say how to fail for the findings that are notes only because of their fault."""
+    option = "--klamm-fail-on" if search.baseline.abilities.is_test else "--fail-on"
+    faults = search.plan.by_name
+    serious = (
+        faults[each["fault"]] for each in findings if policy.fails_for(each["verdict"]) and not each["is_accepted"]
+    )
+    for kind in dict.fromkeys(each.kind for each in serious if not each.may_fail(policy.fail_on)):
+        yield f"What {kind} finds is only a note. To fail for it, pass {option} {kind}."
 
 
 def _timeline(outcome: Outcome) -> list[StepJson]:

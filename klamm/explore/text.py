@@ -83,7 +83,8 @@ def _notes(findings: Sequence[FindingJson], option: str) -> Iterator[str]:
         yield from ["", f"Notes ({option} FAULT explains one):"]
     for finding in findings:
         yield f"  {_title(finding)}"
-        if finding["verdict"] == Verdict.CRASHED:
+        is_open_hang = finding["verdict"] == Verdict.STUCK and not finding["is_accepted"]
+        if finding["verdict"] == Verdict.CRASHED or is_open_hang:
             yield from _last_error(finding)
 
 

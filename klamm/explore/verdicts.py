@@ -136,7 +136,7 @@ class Addition(Enum):
     UNREADABLE_RECORD = auto()
     ABORTED_COPY = auto()
     ALTERED_COPY = auto()
-    """A copy of a record with an odd field."""
+    """A copy of a record with an odd or missing field."""
 
 
 class OutputFacts(NamedTuple):

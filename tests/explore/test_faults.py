@@ -7,7 +7,7 @@ import uuid
 import pytest
 
 from klamm.explore.faults import plan
-from klamm.explore.faults.odd_fields import copies_of
+from klamm.explore.faults.odd_fields import copies_of, incomplete_copies
 from klamm.explore.options import Options
 from klamm.explore.relay import Exchange
 from klamm.explore.traffic import Protocol, Traffic, traffic_of
@@ -214,6 +214,20 @@ def test_the_fields_and_values_that_get_no_odd_copy_are_gaps():
     wide = json.dumps({f"field{number}": number for number in range(13)}).encode()
     assert [*planned(BILLING._replace(first_values={"orders": wide}))[2]] == ["fields:orders"]
     assert [*planned(BILLING._replace(first_values={"orders": b"plain"}))[2]] == ["odd-field:orders"]
+
+
+def test_each_incomplete_copy_lacks_one_field_and_has_its_own_id():
+    order = {"id": 1, "user": {"name": "ann", "city": "Ulm"}, "tags": {}}
+    assert list(map(json.loads, incomplete_copies(json.dumps(order).encode()))) == [
+        {"user": order["user"], "tags": {}},
+        {"id": 7_000_001, "tags": {}},
+        {"id": 7_000_002, "user": {"city": "Ulm"}, "tags": {}},
+        {"id": 7_000_003, "user": {"name": "ann"}, "tags": {}},
+        {"id": 7_000_004, "user": order["user"]},
+    ]
+    assert len(incomplete_copies(json.dumps(dict.fromkeys(range(99))).encode())) == 12
+    for value in (None, b"plain", b"[1]", b"{}", b'{"a":' * 100_000):
+        assert incomplete_copies(value) == []
 
 
 def test_a_commit_that_comes_later_than_a_write_can_be_held_is_a_gap():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from klamm.explore.advice import Evidence, advice_for
+from klamm.explore.advice import Evidence, WeakWrites, advice_for
 from klamm.explore.faults.fault import Kind
 from klamm.explore.verdicts import Addition, Check, Help, Input, OutputFacts, Phase, RunFacts, Verdict, WaitEnd, judge
 from tests.explore.examples import BILLING
@@ -95,6 +95,9 @@ REFUSED = Evidence(Kind.REFUSED_WRITE, has_refused_write=True, has_given_up_inpu
         ("lost", REFUSED, "Do not commit the input if its write has failed"),
         ("lost", REFUSED._replace(was_interrupted=True), "Commit an offset only"),
         ("lost", REFUSED._replace(has_failed_transaction=True), "go back"),
+        ("lost", REFUSED._replace(weak_writes=[WeakWrites("invoices", 0, 1)], was_interrupted=True), "acks=0"),
+        ("lost", Evidence(Kind.LEADER_CHANGE, weak_writes=[WeakWrites("invoices", 1, 2)]), "with acks=1, so a write"),
+        ("lost", REFUSED._replace(weak_writes=[WeakWrites("invoices", 1, 0)]), "if its write has failed"),
         ("lost", Evidence(Kind.ERROR_STATUS, has_given_up_input=True), "until its call to the dependency"),
         ("lost", Evidence(Kind.BROKER_DOWN, was_interrupted=True, has_skipped=True), "earliest"),
         ("stuck", Evidence(Kind.GARBAGE), "Get past a record"),
@@ -113,6 +116,7 @@ def test_a_cause_that_the_evidence_shows_has_a_fix(verdict, evidence, expected):
         ("lost", REFUSED._replace(has_given_up_input=False), "ignored or only logged"),
         ("lost", Evidence(Kind.KILL_BEFORE_WRITE, was_interrupted=True, was_redelivered=True), "second delivery"),
         ("lost", Evidence(Kind.BROKER_DOWN, was_interrupted=True, is_total=True), "only in memory"),
+        ("lost", Evidence(Kind.BROKER_RESTART, weak_writes=[WeakWrites("invoices", 0, 0)]), "invoices with acks=0"),
         ("stuck", Evidence(Kind.BROKER_DOWN, keeps_exiting=True), "after each restart"),
         ("stuck", Evidence(Kind.LOST_RESPONSE), "loop, task or thread"),
         ("read_aborted", Evidence(Kind.ABORTED_RECORD), "client library"),

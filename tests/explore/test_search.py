@@ -11,7 +11,7 @@ from klamm.explore.findings import Outcome
 from klamm.explore.options import ExploreError, Options
 from klamm.explore.outputs import Expectation
 from klamm.explore.progress import ProgressLog
-from klamm.explore.search import Baseline, Listener, Search
+from klamm.explore.search import Baseline, Listener, Search, judge_run
 from klamm.explore.traffic import Protocol, Traffic
 from klamm.explore.verdicts import Reason
 from tests.explore.examples import BILLING, COMMAND, record, run_command
@@ -372,3 +372,49 @@ def test_a_fault_that_has_changed_is_also_tried_as_klamm_0_4_injected_it(name, v
     baseline = BASELINE._replace(behaviour=behaviour, abilities=COMMAND._replace(has_last_part=True))
     search, _ = searched({name: verdicts}, baseline=baseline)
     assert {each.fault: each.verdict for each in search.outcomes}[name] == expected
+
+
+MISSING = "missing-field:orders"
+WITH_JSON = BASELINE._replace(behaviour=BILLING._replace(first_values={"orders": b'{"id": 1}'}))
+
+
+def status_with_json(script, *arguments):
+    def search(options, replay):
+        return searched(script, replay, baseline=WITH_JSON._replace(options=options))[0]
+
+    return run_command([*arguments, "--", "app"], search)
+
+
+@pytest.mark.parametrize("verdict", ["stuck", "lost", "crashed", "unknown", "not_reached"])
+def test_a_missing_field_fails_no_build_that_has_not_asked_for_it(verdict, tmp_path):
+    (tmp_path / "accepted").write_text("untested order")
+    earlier = ["--strict", "--exactly-once", "--accept", tmp_path / "accepted"]
+    earlier += [f"--fail-on={each}" for each in ("stuck", "crashed", "untested")]
+    assert status_with_json({MISSING: verdict}, *earlier) == 0
+    assert status_with_json({MISSING: verdict}, *earlier, "--fail-on", "missing-field") == 1
+    assert status_with_json({}, *earlier, "--fail-on", "missing-field") == 0
+
+
+def test_the_note_of_a_missing_field_says_how_to_fail_for_it(capsys):
+    assert status_with_json({MISSING: "stuck"}, "--quick") == 0
+    output = capsys.readouterr().out
+    assert f"\n  stuck {MISSING}\n" in output and "pass --fail-on missing-field." in output
+    assert status_with_json({MISSING: "stuck"}, "--quick", "--fail-on", "missing-field") == 1
+    assert "only a note" not in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("failing", "count"), [([], 1), (["missing-field"], 2)])
+def test_a_missing_field_needs_a_second_run_only_if_it_fails(failing, count):
+    baseline = WITH_JSON._replace(options=Options(failing=failing))
+    assert searched({MISSING: "stuck"}, baseline=baseline)[1].count(MISSING) == count
+
+
+def test_an_output_command_that_fails_after_a_missing_field_does_not_end_the_exploration(monkeypatch):
+    def carry_out(has_struck):
+        raise ExploreError("the command of --output has failed")
+
+    monkeypatch.setattr("klamm.explore.search.Ending", lambda *_: SimpleNamespace(carry_out=carry_out))
+    faults = Search(WITH_JSON, None, ()).plan.by_name
+    assert judge_run(None, faults[MISSING]._replace(strike=bool), WITH_JSON).verdict == "not_reached"
+    with pytest.raises(ExploreError):
+        judge_run(None, faults["odd-field:orders"]._replace(strike=bool), WITH_JSON)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
@@ -50,6 +50,7 @@ class Kind(StrEnum):
     TOMBSTONE = "tombstone"
     GARBAGE = "garbage"
     ODD_FIELD = "odd-field"
+    MISSING_FIELD = "missing-field"
     ABORTED_RECORD = "aborted-record"
     REPEATED_ABORTS = "repeated-aborts"
     LONE_ABORT = "lone-abort"
@@ -71,7 +72,10 @@ _ADDED_SINCE_0_3: Final = (
     Kind.ODD_FIELD,
     Kind.ERROR_STATUS,
     Kind.SECOND_INSTANCE,
+    Kind.MISSING_FIELD,
 )
+FAILING_ON_REQUEST: Final = (Kind.MISSING_FIELD,)
+"""The faults whose findings and gaps fail only if `--fail-on` names the fault, so that an upgrade breaks no build."""
 LAST: Final = "last"
 """The moment at which the application has committed all its input."""
 ABORTS: Final = (Kind.ABORTED_RECORD, Kind.REPEATED_ABORTS, Kind.LONE_ABORT)
@@ -134,6 +138,10 @@ class Fault(NamedTuple):
         """Whether earlier accept files cannot list this fault's gaps, so that `--strict` allows them."""
         return self.is_added or self.earlier_form is not None or self.kind in _ADDED_SINCE_0_3
 
+    def may_fail(self, requested: Collection[str]) -> bool:
+        """Return whether this fault can fail an exploration. `requested` has what the user wants to fail for."""
+        return self.kind not in FAILING_ON_REQUEST or self.kind in requested
+
     def gap(self, reason: str, remedy: str) -> Gap:
         return Gap(self.name, reason, remedy, self.is_new)
 
@@ -141,7 +149,7 @@ class Fault(NamedTuple):
     def addition(self) -> Addition:
         if self.kind in ABORTS:
             return Addition.ABORTED_COPY
-        if self.kind == Kind.ODD_FIELD:
+        if self.kind in (Kind.ODD_FIELD, Kind.MISSING_FIELD):
             return Addition.ALTERED_COPY
         return Addition.UNREADABLE_RECORD if self.odd_records else Addition.NOTHING
 
@@ -152,6 +160,8 @@ class Fault(NamedTuple):
     @property
     def adds_valid_records(self) -> bool:
         """Whether the application may accept an added record as a new one, which can rightly change later output."""
+        if self.kind == Kind.MISSING_FIELD:  # the field may be optional
+            return True
         return self.kind == Kind.ODD_FIELD and self.earlier_form is not None
 
     @property

@@ -1,4 +1,4 @@
-"""Makes well-formed copies of a JSON value, each with one field that the application may not expect."""
+"""Makes well-formed copies of a JSON value, each with one field that is odd or missing."""
 
 from __future__ import annotations
 
@@ -50,6 +50,21 @@ def copies_of(value: bytes | None) -> OddCopies:
         return OddCopies()
 
 
+def incomplete_copies(value: bytes | None) -> list[bytes]:
+    """Return copies of a JSON object that each lack one of its first fields. Any other value has no copies.
+
+    For example, one copy of {"user": {"name": "ann"}} lacks `user`, and another lacks only `name`.
+    """
+    content = _object_in(value)
+    try:
+        innermost = islice(_paths_in(content), FIELDS_MAX)
+        paths = dict.fromkeys(each for path in innermost for each in (path[:1], path))
+        copies = [_with_new_id(_without(content, path), content, number) for number, path in enumerate(paths)]
+        return [json.dumps(each).encode() for each in copies]
+    except RecursionError:
+        return []
+
+
 def has_other_fields(value: bytes | None, first: bytes | None) -> bool:
     """Return whether a JSON object has a field that the first one lacks, as another type of event does."""
     return not _object_in(value).keys() <= _object_in(first).keys()
@@ -61,6 +76,22 @@ def _object_in(value: bytes | None) -> dict[str, object]:
     except (ValueError, RecursionError):
         return {}
     return content if isinstance(content, dict) else {}
+
+
+def _paths_in(content: dict[str, object]) -> Iterator[tuple[str, ...]]:
+    """Yield the path of each field that has no fields of its own."""
+    for name, item in content.items():
+        if isinstance(item, dict) and item:
+            yield from ((name, *path) for path in _paths_in(item))
+        else:
+            yield (name,)
+
+
+def _without(content: dict[str, object], path: tuple[str, ...]) -> dict[str, object]:
+    name, item = path[0], content[path[0]]
+    if len(path) > 1 and isinstance(item, dict):
+        return content | {name: _without(item, path[1:])}
+    return {key: each for key, each in content.items() if key != name}
 
 
 def _invalid_copies(content: dict[str, object]) -> Iterator[dict[str, object]]:
@@ -94,7 +125,7 @@ def _unstorable_values(item: object) -> Iterator[object]:
 def _with_new_id(copy: dict[str, object], original: dict[str, object], number: int) -> dict[str, object]:
     """Give a copy its own id. An application that skips repeated records would otherwise never try to store it."""
     name = next((each for each in original if _ID_FIELD.search(each)), None)
-    if name is None or copy[name] != original[name]:
+    if name is None or copy.get(name) != original[name]:
         return copy
     old = original[name]
     new = _NEW_IDS_FROM + number

@@ -12,7 +12,7 @@ from klamm.explore.behaviour import is_generated
 from klamm.explore.faults import at_requests, in_the_log, outages, second_instances
 from klamm.explore.faults.at_requests import EVERY, LATER, NO_PERMISSION, REBALANCING, REFUSAL, STALL_MAX_S, Aim
 from klamm.explore.faults.fault import LAST, Fault, Kind, Obstacle
-from klamm.explore.faults.odd_fields import FIELDS_MAX, ODD_TEXT, copies_of, has_other_fields
+from klamm.explore.faults.odd_fields import FIELDS_MAX, ODD_TEXT, copies_of, has_other_fields, incomplete_copies
 from klamm.explore.faults.outages import ERROR_STATUS, NO_LEADER, NO_REPLICAS
 from klamm.explore.gaps import Gap
 from klamm.explore.items import item_numbers
@@ -537,6 +537,11 @@ class _Table:
         yield new(Kind.GARBAGE, text, partial(in_the_log.add_odd_record, in_the_log.GARBAGE), 1)
         if topic in self._behaviour.first_values:
             yield self._odd_fields(topic)
+        # Without a JSON object, the gap of `odd-field` says so.
+        if values := incomplete_copies(self._behaviour.first_values.get(topic)):
+            text = f"wrote copies of a record to {topic}, each without one of its fields"
+            fault = new(Kind.MISSING_FIELD, text, partial(in_the_log.add_odd_copies, values), len(values), Kind.GARBAGE)
+            yield fault._replace(relatives=[f"{Kind.ODD_FIELD}:{topic}"])
         text = f"wrote a copy of a record to {topic}, in a transaction that it aborted"
         yield new(Kind.ABORTED_RECORD, text, partial(in_the_log.add_aborted, 1), 1)
         count = in_the_log.ABORT_COUNT

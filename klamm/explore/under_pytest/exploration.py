@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
@@ -38,13 +38,17 @@ class _KeepsWriting(Exception):
 
 
 class Exploration:
-    """`repeat` runs the test once with a follower, and returns whether the test has passed."""
+    """`repeat` runs the test once with a follower, and returns whether the test has passed.
 
-    def __init__(self, script: Script, repeat: Callable[[Follower], bool]) -> None:
+    `failing` is that of `Options`.
+    """
+
+    def __init__(self, script: Script, failing: Collection[str], repeat: Callable[[Follower], bool]) -> None:
         self._script = script
         self._repeat = repeat
         # The test's own pauses are no sign that the application is stuck.
-        self._options = Options(engine=script.engine, patience_s=Options().patience_s + script.duration_s)
+        patience_s = Options().patience_s + script.duration_s
+        self._options = Options(engine=script.engine, patience_s=patience_s, failing=failing)
 
     def learn(self) -> Baseline:
         """Make the clean runs. Raises ExploreError."""

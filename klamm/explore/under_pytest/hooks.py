@@ -12,8 +12,9 @@ from _pytest.runner import runtestprotocol
 
 from klamm import testing
 from klamm.explore import text
+from klamm.explore.faults.fault import FAILING_ON_REQUEST
 from klamm.explore.options import ExploreError
-from klamm.explore.policy import NOTHING_TESTED, Accepted, Policy, read_accepted
+from klamm.explore.policy import NOTHING_TESTED, Policy, read_accepted, read_fail_on
 from klamm.explore.progress import Display, ProgressLog
 from klamm.explore.search import Search
 from klamm.explore.summary import has_failed, has_struck, summarize
@@ -29,9 +30,11 @@ def pytest_configure(config: pytest.Config) -> None:
     path = config.getoption("--klamm-accept")
     try:
         accepted = read_accepted("--klamm-accept", None if path is None else config.invocation_params.dir / path)
+        fail_on = read_fail_on("--klamm-fail-on", config.getoption("--klamm-fail-on") or (), FAILING_ON_REQUEST)
     except ValueError as error:
         raise pytest.UsageError(f"klamm: {error}") from None
-    explorer = Explorer(config.getoption("--klamm-replay"), accepted, is_strict=config.getoption("--klamm-strict"))
+    policy = Policy(accepted, is_strict=config.getoption("--klamm-strict"), fail_on=fail_on)
+    explorer = Explorer(config.getoption("--klamm-replay"), policy)
     config.pluginmanager.register(explorer, "klamm-explorer")
 
 
@@ -46,10 +49,9 @@ class _Result(NamedTuple):
 class Explorer:
     """A pytest plugin. With `replay`, it runs only the fault with that name, and shows its timeline."""
 
-    def __init__(self, replay: str | None, accepted: Accepted, *, is_strict: bool) -> None:
+    def __init__(self, replay: str | None, policy: Policy) -> None:
         self._replay = replay
-        self._accepted = accepted
-        self._is_strict = is_strict
+        self._policy = policy
         self._results: list[str] = []
         self._has_run = False
         self._has_explored = False
@@ -79,7 +81,7 @@ class Explorer:
 
     def _explore(self, item: pytest.Item, script: Script | None) -> _Result:
         def not_explored(reason: object) -> _Result:
-            return _Result(f"The test was not explored, because {reason}.\n", self._is_strict)
+            return _Result(f"The test was not explored, because {reason}.\n", self._policy.is_strict)
 
         def replay_of(fault: str) -> str:
             path = os.path.relpath(item.path, item.config.invocation_params.dir)
@@ -93,7 +95,8 @@ class Explorer:
             return _Result("No fault applies: no client reads what the test writes, or writes an output.\n", False)
         if not script.has_application:
             return _Result(f"--klamm-replay: there is no fault {self._replay} for this test; its faults are none", True)
-        exploration = Exploration(script, lambda follower: _has_passed(self._repeat(item, follower)))
+        policy = self._policy
+        exploration = Exploration(script, policy.failing, lambda follower: _has_passed(self._repeat(item, follower)))
         try:
             baseline = exploration.learn()
         except (ExploreError, testing.ClusterError) as error:
@@ -103,7 +106,6 @@ class Explorer:
         except ExploreError as error:
             return _Result(str(error), True)
         reporter = item.config.pluginmanager.get_plugin("terminalreporter")
-        policy = Policy(self._accepted, is_strict=self._is_strict)
         if reporter is None:
             search.work()
         else:
@@ -148,7 +150,7 @@ class Explorer:
 
     @property
     def _fails_as_untested(self) -> bool:
-        return self._has_run and not self._has_struck and NOTHING_TESTED not in self._accepted
+        return self._has_run and not self._has_struck and NOTHING_TESTED not in self._policy.accepted
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         is_worker = hasattr(session.config, "workerinput")  # of xdist, which sees only some of the tests
