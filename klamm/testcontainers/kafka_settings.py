@@ -278,11 +278,14 @@ def _advertised_host_name(container: Container, settings: Mapping[str, str]) -> 
     is_dynamic = "controller.quorum.bootstrap.servers" in settings and "controller.quorum.voters" not in settings
     between_nodes = set(controllers)
     has_other_controllers = "," in settings.get("controller.quorum.bootstrap.servers", "")
-    if has_other_controllers or image.default_profile(settings) == profiles.KAFKA:
+    # Further brokers may join one with ZooKeeper at any time. Only the option lets clients use its host name too.
+    may_get_peers = container.host.options.advertises_localhost and "zookeeper.connect" in settings
+    may_get_peers = may_get_peers and "advertised.host.name" not in settings
+    if has_other_controllers or may_get_peers or image.default_profile(settings) == profiles.KAFKA:
         default = settings.get("security.inter.broker.protocol", PLAINTEXT)
         between_nodes.add(settings.get("inter.broker.listener.name", default).strip().upper())
 
-    bound = split_list(settings.get(LISTENERS, ""))
+    bound = split_list(settings.get(LISTENERS, "PLAINTEXT://:9092" if may_get_peers else ""))
     entries = list(split_list(settings.get(ADVERTISED, "")))
     if not entries:
         entries = [each for each in bound if _listener_name(each) not in controllers]
