@@ -142,11 +142,11 @@ def cluster(endpoint, mode):
     """Start two brokers that replicate through their names. Return them by node id."""
     network, brokers = new_network(endpoint), {}
     for node_id in (1, 2):
-        variables = {"KAFKA_ADVERTISED_LISTENERS": f"PLAINTEXT://kafka{node_id}:9092", "KAFKA_BROKER_ID": node_id}
-        variables["KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR"] = 2
-        if mode == "zookeeper":
+        variables = {"KAFKA_BROKER_ID": node_id, "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": 2}
+        if mode == "zookeeper":  # without listeners, Kafka advertises its host name
             variables["KAFKA_ZOOKEEPER_CONNECT"] = "zookeeper:2181"
         else:
+            variables["KAFKA_ADVERTISED_LISTENERS"] = f"PLAINTEXT://kafka{node_id}:9092"
             variables["KAFKA_PROCESS_ROLES"] = "broker,controller"
             variables["KAFKA_LISTENERS"] = "PLAINTEXT://:9092,CONTROLLER://:9093"
             variables["KAFKA_CONTROLLER_LISTENER_NAMES"] = "CONTROLLER"
