@@ -16,6 +16,10 @@ def skip_garbage(error: Exception, message: object, logger: logging.Logger) -> b
     return isinstance(error, SerializationError)
 
 
+def is_valid(order: dict | None) -> bool:
+    return order is not None and "customer" in order and isinstance(order.get("cups"), int)
+
+
 def add_up(order: dict, state: State) -> dict:
     cups = state.get("cups", 0) + order["cups"]
     state.set("cups", cups)
@@ -34,7 +38,7 @@ def main() -> None:
     )
     orders = app.dataframe(app.topic("orders"))
     if FIXED:  # Bug: crash-at-tombstone
-        orders = orders.filter(lambda order: order is not None and isinstance(order["cups"], int))
+        orders = orders.filter(is_valid)
     orders.apply(add_up, stateful=True).to_topic(app.topic("totals"))
     app.run()
 
