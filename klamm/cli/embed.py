@@ -61,16 +61,21 @@ def _serve_many(output: TextIO) -> int:
     try:
         failures = serve(iter(lambda: read_line(sys.stdin.buffer), b""), output)
     except ValueError as error:
-        failures = [str(error)]
-    return _report(failures)
+        print(f"klamm: {error}", file=sys.stderr)
+        return 1
+    _print_stop_failures(failures)
+    return 0
 
 
-def _report(failures: Sequence[str]) -> int:
-    """Print the failures, and return the exit status."""
+def _print_stop_failures(failures: Sequence[str]) -> None:
+    """Print why a stop was not clean.
+
+    That is no error, because tests often remove a data directory before its cluster stops, and the Go package fails a
+    test for any other exit status than 0.
+    """
     with contextlib.suppress(OSError):  # the program has exited
         for failure in failures:
             print(f"klamm: {failure}", file=sys.stderr)
-    return 1 if failures else 0
 
 
 def _serve_one(output: TextIO) -> int:
@@ -89,7 +94,8 @@ def _serve_one(output: TextIO) -> int:
         with contextlib.suppress(KeyboardInterrupt):
             while sys.stdin.buffer.readline(MIB):
                 pass
-    return _report(host.stop_failures)
+    _print_stop_failures(host.stop_failures)
+    return 0
 
 
 def _start(spec: ClusterSpec, running: contextlib.ExitStack) -> tuple[ClusterThread, dict[str, Any]]:

@@ -90,7 +90,7 @@ def test_the_program_can_allow_a_longer_stop(tmp_path, flags, is_in_request, lim
         assert "control" in [process.stdout.readline() for _ in range(1 + len(flags))][-1]
         process.communicate()
     assert (not any(tmp_path.rglob(".kafka_cleanshutdown"))) == is_killed
-    assert process.returncode == is_killed
+    assert process.returncode == 0
 
 
 def test_an_invalid_stop_timeout_is_an_error():

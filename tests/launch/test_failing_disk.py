@@ -32,7 +32,7 @@ def test_klamm_start_exits_with_1_after_a_failed_shutdown(tmp_path, flags):
 
 @pytest.mark.posix("Windows reports a directory in a file's place differently")
 @pytest.mark.parametrize("flags", [[], ["--shared"]])
-def test_klamm_embed_exits_with_1_after_a_failed_shutdown(tmp_path, flags):
+def test_klamm_embed_prints_a_failed_shutdown_but_fails_no_test(tmp_path, flags):
     options = {"data_dir": str(tmp_path), "topics": ["t"]}
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     with subprocess.Popen([*KLAMM, "embed", *flags], text=True, **pipes) as process:
@@ -40,7 +40,7 @@ def test_klamm_embed_exits_with_1_after_a_failed_shutdown(tmp_path, flags):
         assert "control" in [process.stdout.readline() for _ in range(1 + len(flags))][-1]
         message = block_checkpoints(tmp_path)
         assert message in process.communicate()[1]
-    assert process.returncode == 1
+    assert process.returncode == 0
 
 
 async def test_a_startup_names_the_full_disk_whenever_it_fills_up():
