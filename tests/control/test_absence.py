@@ -241,6 +241,15 @@ def test_a_predicate_that_has_matched_is_no_check_for_absence(cluster, verdicts,
     assert len(texts) == too_early
 
 
+def test_polling_until_a_predicate_matches_is_no_check_for_absence(cluster):
+    for value in "milk", "tea":
+        deliver(cluster, "orders", value)
+        found = cluster.records("orders", where=lambda record: record.value == b"tea", count=0)
+    assert len(found) == 1
+    deliver(cluster, "orders", "rice")
+    assert cluster.recheck()["too_early"] == 0
+
+
 def test_a_busy_partition_does_not_hide_a_late_record_in_another(cluster):
     cluster.records("orders-dlq", where={"value": "tea"}, count=0)
     deliver(cluster, partition=1)

@@ -79,8 +79,8 @@ class Ledger:
         """Whether only the controls that end a test have run since the last reset."""
         self._first_control_ms = 0
         self._checks: dict[object, AbsenceCheck] = {}
-        self._newest_key: object = None
-        """The key of the check that the last `records` call has added, unless the test had that check already."""
+        self._last_added: tuple[object, AbsenceCheck | None] | None = None
+        """The key of the check that the last `records` call has added, and the check that it has replaced."""
 
     @property
     def began_ms(self) -> int:
@@ -91,17 +91,21 @@ class Ledger:
         """Keep a check until `take_checks`. It replaces an earlier call with the same arguments."""
         most = 0 if check.has_predicate else check.most  # a test that polls a growing topic repeats one call
         key = check.topic, check.partition, repr(check.where), most
-        is_repeated = key in self._checks and self._checks[key].stage is Stage.TEST_RUNS
-        self._newest_key = None if is_repeated else key
+        self._last_added = key, self._checks.get(key)
         self._checks[key] = check
         if len(self._checks) > _CHECKS_MAX:
             del self._checks[next(iter(self._checks))]
 
     def withdraw_last_check(self, topic: str | None) -> None:
-        """Drop the check that the last `records` call has added for a predicate on this topic."""
-        check = self._checks.get(self._newest_key)
-        if check is not None and check.topic == topic and check.has_predicate:
-            del self._checks[self._newest_key]
+        """Undo the check that the last `records` call has added for a predicate on this topic."""
+        key, replaced = self._last_added or (None, None)
+        self._last_added = None
+        check = self._checks.get(key)
+        if check is None or check.topic != topic or not check.has_predicate:
+            return
+        del self._checks[key]
+        if replaced is not None:  # if the test was polling, it has read the records that have arrived since
+            self._checks[key] = replaced
 
     def take_checks(self, topic: str | None) -> list[AbsenceCheck]:
         """Remove and return the checks of a topic, or of all topics."""
@@ -116,7 +120,7 @@ class Ledger:
         self, topic: str, records: Sequence[Record], positions: Mapping[TopicPartition, int] | None
     ) -> None:
         """Note what `records` has returned. Without a filter, that is everything before `positions`."""
-        self._newest_key = None
+        self._last_added = None
         if positions is not None:
             self.read_to.update(positions)
         elif self._checks:
