@@ -78,7 +78,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--tls-cert", metavar="FILE", help="connect with TLS, using this client certificate (PEM)")
     parser.add_argument("--tls-key", metavar="FILE", help="key of --tls-cert, if it is in another file")
     parser.add_argument(
-        "--offer-all-versions", action="store_true", help="also offer APIs and versions that the proxy cannot read"
+        "--offer-all-versions", action="store_true", help="also offer API versions that the proxy cannot read"
     )
     parser.add_argument("--record", metavar="FILE", help="write a trace")
     parser.add_argument("--record-secrets", action="store_true", help="record SASL bytes and passwords, too")

@@ -17,21 +17,17 @@ if TYPE_CHECKING:
 
 
 def hide_unknown_versions(response: ApiVersionsResponse) -> list[str]:
-    """Remove the unknown APIs and the newer versions from a response, and return their descriptions.
+    """Remove the newer versions of known APIs from a response, and return their descriptions.
 
+    An API without any known version stays, because its client could not fall back to one.
     Minimum versions stay, because librdkafka infers features from versions that it never sends, such as Produce v0.
     """
-    offered, hidden = [], []
+    hidden = []
     for row in response.api_keys:
         api = APIS.get(row.api_key)
-        if api is None or row.min_version > api.high:
-            hidden.append(f"Api{row.api_key}" if api is None else api.name)
-            continue
-        if row.max_version > api.high:
+        if api is not None and row.min_version <= api.high < row.max_version:
             hidden.append(f"{api.name} above v{api.high}")
             row.max_version = api.high
-        offered.append(row)
-    response.api_keys = offered
     return hidden
 
 

@@ -203,10 +203,12 @@ async def test_only_readable_versions_are_offered(between: Between, version: int
         assert offered(answer, version) == {
             apis.PRODUCE: (0, apis.APIS[apis.PRODUCE].high),
             apis.METADATA: (0, 12),
+            apis.FETCH: (98, 99),
             apis.API_VERSIONS: (0, apis.APIS[apis.API_VERSIONS].high),
+            300: (0, 1),
         }
     (note,) = [line for line in between.shown if "--offer-all-versions" in line]
-    assert re.search(r": Produce above v\d+, Fetch, ApiVersions above v\d+, Api300$", note)
+    assert re.search(r": Produce above v\d+, ApiVersions above v\d+$", note)
 
 
 async def test_a_client_with_a_newer_api_versions_request_is_told_to_fall_back(between: Between) -> None:
