@@ -58,6 +58,9 @@ class System(Protocol):
     def has_full_syncs(self) -> bool:
         """Return whether a plain fsync leaves the data in the drive's cache, as on macOS."""
 
+    def wait_for_full_syncs(self) -> None:
+        """Wait until the full syncs that other threads are running now have ended."""
+
     def failed_full_syncs(self) -> Mapping[int, int]:
         """Return how many of this process's full syncs have had an I/O error so far, by device."""
 

@@ -12,6 +12,7 @@ import signal
 import socket
 import struct
 import sys
+import threading
 from contextlib import contextmanager
 from typing import IO, TYPE_CHECKING, Final
 
@@ -28,6 +29,7 @@ _FLOCK_BYTES: Final = 32
 _FLOCK_TYPE_AT: Final = 20 if sys.platform.startswith(("darwin", "freebsd", "openbsd", "netbsd", "dragonfly")) else 0
 _SO_NOSIGPIPE: Final = 0x1022  # on macOS; the socket module lacks it
 _failed_full_syncs: dict[int, int] = {}
+_running_full_syncs: set[threading.Event] = set()
 _INT16: Final = struct.Struct("h")
 _UNSUPPORTED: Final = frozenset({errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.ENOSYS})
 """The errors that mean the system or file system does not support an operation."""
@@ -70,6 +72,8 @@ def sync_file(fd: int) -> None:
     if full is None:
         os.fsync(fd)
         return
+    ended = threading.Event()
+    _running_full_syncs.add(ended)
     try:
         if not _if_supported(fcntl.fcntl, fd, full):
             os.fsync(fd)
@@ -78,6 +82,9 @@ def sync_file(fd: int) -> None:
             device = os.fstat(fd).st_dev
             _failed_full_syncs[device] = _failed_full_syncs.get(device, 0) + 1
         raise
+    finally:
+        _running_full_syncs.remove(ended)
+        ended.set()
 
 
 def sync_directory(path: str) -> None:
@@ -86,6 +93,11 @@ def sync_directory(path: str) -> None:
 
 def has_full_syncs() -> bool:
     return hasattr(fcntl, "F_FULLFSYNC")
+
+
+def wait_for_full_syncs() -> None:
+    for ended in _running_full_syncs.copy():
+        ended.wait()
 
 
 def failed_full_syncs() -> Mapping[int, int]:

@@ -180,6 +180,10 @@ def has_full_syncs() -> bool:
     return False
 
 
+def wait_for_full_syncs() -> None:
+    pass
+
+
 def failed_full_syncs() -> Mapping[int, int]:
     return {}
 

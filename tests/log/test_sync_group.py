@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import errno
 import os
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,6 +18,7 @@ from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.sync_group import SyncGroup
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.partition_metadata import read_topic_id
+from klamm.system.calls import SYSTEM
 from tests.deferred_io import DeferredIo
 from tests.log.conftest import LogHarness
 
@@ -167,3 +170,29 @@ def test_only_an_io_error_of_a_real_full_sync_fails_a_waiting_group(tmp_path, mo
     later.write_atomic(f"{tmp_path}/c", b"c")
     later.finish()
     assert (tmp_path / "c").read_bytes() == b"c"
+
+
+@pytest.mark.posix("it has no F_FULLFSYNC")
+def test_a_group_waits_for_the_result_of_an_overlapping_full_sync(tmp_path, monkeypatch):
+    import fcntl
+
+    has_begun, may_fail = threading.Event(), threading.Event()
+
+    def full_sync(fd, command):
+        if not has_begun.is_set():
+            has_begun.set()
+            may_fail.wait(30)
+            raise OSError(errno.EIO, "injected")
+
+    monkeypatch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
+    monkeypatch.setattr(fcntl, "fcntl", full_sync)
+    wait = SYSTEM.wait_for_full_syncs
+    monkeypatch.setattr(SYSTEM, "wait_for_full_syncs", lambda: (may_fail.set(), wait()))
+    disk = RealDisk()
+    group = SyncGroup(disk)
+    group.write_atomic(f"{tmp_path}/a", b"a")
+    with ThreadPoolExecutor() as pool:
+        pool.submit(disk.write_atomic, f"{tmp_path}/b", b"b")
+        assert has_begun.wait(30)
+        with pytest.raises(OSError, match="another file's full sync"):
+            group.finish()

@@ -103,10 +103,11 @@ class DriveCache(Protocol):
         """Send a directory's entries, and return the number of its device."""
         ...
 
-    def failures(self) -> Mapping[int, int]:
+    def failures(self, *, waits: bool = False) -> Mapping[int, int]:
         """Return how many full syncs have had an I/O error so far, by device.
 
-        Such a sync may have lost anything in the device's cache, although the next one succeeds.
+        Such a sync may have lost anything in the device's cache, although the next one succeeds. `waits` first waits
+        for the running full syncs, because one may have failed before its thread could count that.
         """
         ...
 
@@ -325,7 +326,9 @@ class _RealDriveCache:
         DESCRIPTORS.use(lambda: SYSTEM.send_directory(path))
         return os.stat(path).st_dev
 
-    def failures(self) -> Mapping[int, int]:
+    def failures(self, *, waits: bool = False) -> Mapping[int, int]:
+        if waits:
+            SYSTEM.wait_for_full_syncs()
         return SYSTEM.failed_full_syncs()
 
 

@@ -477,7 +477,7 @@ class _FaultyDriveCache:
         for node in self._files.pop(device, ()):
             node.fail_sent(self._disk._entropy, self._disk.sector_bytes)
 
-    def failures(self) -> Mapping[int, int]:
+    def failures(self, *, waits: bool = False) -> Mapping[int, int]:
         return dict(self._failures)
 
 

@@ -97,7 +97,7 @@ class SyncGroup:
                     file.fsync()
             else:
                 self._sync_nearest_directory(directories.get(device) or dirname(files[device][0]))
-            if self._cache is not None and self._cache.failures().get(device) != self._failures.get(device):
+            if self._cache is not None and self._cache.failures(waits=True).get(device) != self._failures.get(device):
                 path = directories.get(device) or files[device][0]
                 raise OSError(errno.EIO, "another file's full sync has failed on the same device", path)
 
