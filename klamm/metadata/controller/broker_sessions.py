@@ -59,6 +59,9 @@ class BrokerSessions:
     def has_session(self, broker_id: int) -> bool:
         return broker_id in self._sessions
 
+    def has_sent_heartbeat(self, broker_id: int) -> bool:
+        return broker_id in self._metadata_offsets
+
     def start_all(self) -> Timers:
         """Give every unfenced broker a full session timeout, because a newly active controller has not received any
         heartbeats yet.

@@ -64,7 +64,9 @@ class BrokerControl:
         cluster_id: str,
         local_broker_id: int | None,
         session_timeout_ms: float,
+        is_lenient: bool = False,
     ) -> None:
+        self._is_lenient = is_lenient
         self._state = state
         self._next_offset = next_offset
         self._leadership = leadership
@@ -91,7 +93,7 @@ class BrokerControl:
         broker_id = request.broker_id
         existing = image.cluster.brokers.get(broker_id)
         is_same = existing is not None and existing.incarnation_id == request.incarnation_id
-        if not is_same and self._sessions.has_session(broker_id):
+        if not is_same and self._sessions.has_session(broker_id) and not self._replaces_dead_process(request):
             message = "Another broker is registered with that broker id."
             raise KafkaError(errors.DUPLICATE_BROKER_REGISTRATION, message)
         check_registration(request, image)
@@ -109,6 +111,17 @@ class BrokerControl:
         self._sessions.forget(broker_id)
         timers = () if broker_id == self._local_broker_id else self._sessions.start_of_local()
         return Decision(epoch, [*records, registration_record(request, epoch)], timers)
+
+    def _replaces_dead_process(self, request: BrokerRegistrationRequest) -> bool:
+        """Return whether lenient mode skips the session of a broker that has crashed together with the controller.
+
+        The new process has locked the same log directories, so the old one has exited. If that one has sent heartbeats
+        to this controller, its session counts all the same, as tests of a single broker's failure expect.
+        """
+        existing = self._state().cluster.brokers.get(request.broker_id)
+        if not self._is_lenient or existing is None or self._sessions.has_sent_heartbeat(request.broker_id):
+            return False
+        return not set(existing.log_dirs).isdisjoint(request.log_dirs)
 
     def unregister(self, request: UnregisterBrokerRequest) -> Decision[UnregisterBrokerResponse, Message]:
         """Unregister a broker, even if it is running. Its replicas stay assigned to it."""

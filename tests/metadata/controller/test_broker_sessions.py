@@ -26,13 +26,13 @@ TOPIC = b"t" * 16
 class Cluster:
     """Applies decisions at once. `timers`: the current timers."""
 
-    def __init__(self, *records: Any, local: int | None = None) -> None:
+    def __init__(self, *records: Any, local: int | None = None, is_lenient: bool = False) -> None:
         self.image: MetadataImage = EMPTY
         self.offset = 0
         self.apply([m.FeatureLevelRecord(name=n, feature_level=level) for n, level in BOOTSTRAP.items()])
         self.apply(records)
         leadership = Leadership(lambda: self.image, 1, {})
-        self.control = BrokerControl(lambda: self.image, lambda: self.offset, leadership, "c", local, 9000)
+        self.control = BrokerControl(lambda: self.image, lambda: self.offset, leadership, "c", local, 9000, is_lenient)
         self.timers: dict[Any, SetTimer] = {}
         self._set(self.control.on_leadership())
 
@@ -56,7 +56,7 @@ class Cluster:
         )
         return self.carry_out(self.control.heartbeat(request))
 
-    def register(self, broker_id: int, incarnation: int = 1) -> Any:
+    def register(self, broker_id: int, incarnation: int = 1, directory: int | None = None) -> Any:
         features = [
             BrokerRegistrationRequest.Feature(
                 name=n, min_supported_version=r.min_version, max_supported_version=r.max_version
@@ -70,7 +70,7 @@ class Cluster:
             listeners=[],
             rack=None,
             features=features,
-            log_dirs=[bytes([broker_id]) * 16],
+            log_dirs=[bytes([directory or broker_id]) * 16],
         )
         return self.carry_out(self.control.register(request))
 
@@ -221,3 +221,25 @@ def test_unregistering_ends_the_session() -> None:
     assert cluster.image.topics.by_id[TOPIC].partitions[0].leader == 1
     told = cluster.carry_out(cluster.control.unregister(UnregisterBrokerRequest(broker_id=2)))
     assert told.error_code == errors.BROKER_ID_NOT_REGISTERED
+
+
+@pytest.mark.parametrize(
+    ("is_lenient", "has_beaten", "directory", "is_accepted"),
+    [(True, False, 1, True), (False, False, 1, False), (True, True, 1, False), (True, False, 7, False)],
+)
+def test_a_broker_that_has_crashed_with_the_controller_can_return_at_once(
+    is_lenient: bool, has_beaten: bool, directory: int, is_accepted: bool
+) -> None:
+    cluster = Cluster(is_lenient=is_lenient)
+    old_epoch = cluster.register(1)
+    cluster.beat(1)
+    cluster.control.on_leadership()
+    if has_beaten:
+        cluster.beat(1)
+    if is_accepted:
+        assert cluster.register(1, incarnation=2, directory=directory) > old_epoch
+        assert not cluster.beat(1).is_fenced
+    else:
+        with pytest.raises(KafkaError) as refused:
+            cluster.register(1, incarnation=2, directory=directory)
+        assert refused.value.code == errors.DUPLICATE_BROKER_REGISTRATION
