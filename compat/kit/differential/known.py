@@ -259,7 +259,7 @@ KNOWN: Sequence[Known] = (
         "Kafka searches only the first segment whose highest timestamp is at or after the requested time. That "
         "segment's matching records may all have been deleted or compacted away. Kafka then returns no offset, and a "
         "consumer that seeks to that time starts at the end of the log. klamm continues with the next segment and "
-        "returns the first existing record. klamm passes a segment that compaction has emptied even with "
+        "returns the first existing record. klamm skips a segment that compaction has emptied even with "
         "`--profile kafka`.",
         test="tests/server/test_lenient.py",
         is_lenient=True,
