@@ -217,3 +217,13 @@ def test_server_start_prints_the_line_that_scripts_wait_for(tmp_path):
             socket.create_connection(("127.0.0.1", port)).close()
         finally:
             server.kill()
+
+
+@pytest.mark.skipif(not os.path.exists("/dev/full"), reason="not applicable: there is no /dev/full")
+def test_output_to_a_full_disk_is_an_error_without_a_traceback(cluster: Cluster) -> None:
+    cluster.create_topic("listed")
+    command = [sys.executable, "-m", "klamm", "kafka-topics", "-b", cluster.bootstrap_servers, "--list"]
+    with open("/dev/full", "w") as full:
+        ended = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, text=True, check=False)
+    assert ended.returncode != 0
+    assert "No space left on device" in ended.stderr and "Traceback" not in ended.stderr

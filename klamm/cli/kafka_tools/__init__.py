@@ -70,3 +70,6 @@ def run_tool(name: str, arguments: Sequence[str]) -> int:
     except BrokenPipeError:
         sys.stderr.close()
         return 1
+    except OSError as error:  # such as output to a full disk
+        print(f"{name}: {error}", file=sys.stderr)
+        return 1
