@@ -16,7 +16,6 @@ from klamm.kproto import compression, records
 from klamm.kproto.batch_header import (
     CONTROL,
     DELETE_HORIZON,
-    HEADER_SIZE,
     LOG_APPEND_TIME,
     MAGIC,
     TRANSACTIONAL,
