@@ -241,6 +241,21 @@ def test_a_partition_that_a_clean_shutdown_has_not_seen_is_recovered(harness: An
     assert harness.started().logs["t", 0].end_offset_for_epoch(0) == (0, 2)
 
 
+@pytest.mark.parametrize("content", [None, b"garbage"])
+def test_a_lost_recovery_point_checkpoint_does_not_cut_a_clean_log(harness: Any, content: bytes | None) -> None:
+    harness.disk = disk = FaultyDisk()
+    dirs = harness.started()
+    log = dirs.create("t", 0, ID, LogConfig())
+    for _ in range(3):
+        harness.append(log, harness.batch(1))
+    dirs.close(7)
+    disk.flip_bit("/data/t-0/00000000000000000000.log", 8 * 40)
+    disk.remove("/data/recovery-point-offset-checkpoint")
+    if content:
+        disk.write_atomic("/data/recovery-point-offset-checkpoint", content)
+    assert harness.started().logs["t", 0].log_end_offset == 3
+
+
 def test_a_start_without_descriptors_changes_nothing(harness: Any) -> None:
     """Partitions that were not loaded would start empty, and records that were deleted from them would be back."""
     harness.disk = disk = FaultyDisk()

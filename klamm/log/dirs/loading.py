@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.log.dirs.leftovers import PartitionName, topic_id_of
+from klamm.log.disk import checkpoint
 from klamm.log.partition import recovery
 from klamm.runtime.reply import Reply
 from klamm.system.collector import collector_paused
@@ -134,8 +135,9 @@ class LogLoader:
                 self.strays.append((directory, name, parsed))
             return
         is_checked = key not in plan.unchecked
-        # A directory that was put back after the shutdown has no recovery point, and may come from a crash.
-        was_closed = plan.is_clean and key in plan.recovery_points
+        was_closed = plan.is_clean and not _was_put_back(plan, key)
+        if plan.is_clean and not was_closed and is_checked:
+            _logger.info("recovering %s, because the last clean shutdown has not seen it", path)
         log = recovery.open_log(
             directory,
             path,
@@ -163,3 +165,13 @@ class LogLoader:
             if now_ms - self._reported_ms >= _REPORT_INTERVAL_MS and done < self._total:
                 self._reported_ms = now_ms
                 _logger.info("loaded %d of %d logs", done, self._total)
+
+
+def _was_put_back(plan: DirectoryPlan, key: TopicPartition) -> bool:
+    """Return whether a partition was missing at the last clean shutdown, so that its files may come from a crash.
+
+    A lost checkpoint file is no evidence of that. Recovering every log for it would cut each at its first damage.
+    """
+    directory = plan.directory
+    path = f"{directory.path}/{checkpoint.RECOVERY_POINT}"
+    return key not in plan.recovery_points and checkpoint.omits(directory.disk, path, key)

@@ -68,6 +68,14 @@ def number(text: str, bits: int, path: str) -> int:
     return value
 
 
+def omits(disk: Disk, path: str, key: TopicPartition) -> bool:
+    """Return whether a checkpoint file is intact, and has no entry for a partition."""
+    try:
+        return disk.exists(path) and key not in read_offsets(disk, path)
+    except (MalformedCheckpoint, OSError):
+        return False
+
+
 def read_offsets(disk: Disk, path: str) -> dict[TopicPartition, int]:
     """Return the offsets in a checkpoint file by (topic, partition).
 

@@ -43,6 +43,8 @@ class DirectoryChecked:
     checkpoints: dict[str, dict[TopicPartition, int]] = field(default_factory=dict)
     malformed: list[str] = field(default_factory=list)
     """Names of checkpoints with an invalid format."""
+    has_recovery_points: bool = False
+    """Whether that checkpoint is intact. It then lists each partition that the last clean shutdown has closed."""
     lowered: dict[str, dict[TopicPartition, int]] = field(default_factory=dict)
     """The checkpoint entries that are out of range, with their corrected offsets."""
     lost_starts: dict[TopicPartition, int] = field(default_factory=dict)
@@ -178,9 +180,10 @@ def _settings(
     topic, _, index = name.rpartition("-")
     key = topic, int(index)
     recovery_points = checked.checkpoints.get(checkpoint.RECOVERY_POINT, {})
-    was_open = key in recovery_points or topic == checkpoint.METADATA_TOPIC  # as in `dirs/loading.py`
+    is_unlisted = key not in recovery_points and topic != checkpoint.METADATA_TOPIC
+    was_put_back = is_unlisted and checked.has_recovery_points
     return PartitionSettings(
-        is_clean=checked.is_clean and was_open,
+        is_clean=checked.is_clean and not was_put_back,
         is_running=checked.is_running,
         is_deep=is_deep,
         recovery_point=recovery_points.get(key, 0),
@@ -209,6 +212,7 @@ def _read_checkpoint(disk: Disk, checked: DirectoryChecked, name: str, report: R
     path = f"{checked.path}/{name}"
     try:
         checked.checkpoints[name] = checkpoint.read_offsets(disk, path)
+        checked.has_recovery_points |= name == checkpoint.RECOVERY_POINT and disk.exists(path)
     except checkpoint.MalformedCheckpoint as error:
         checked.malformed.append(name)
         recovery = "klamm ignores it; Kafka takes the log directory offline or ignores it, depending on the file"
