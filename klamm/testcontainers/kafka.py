@@ -106,6 +106,7 @@ async def _server_start(shell: Shell, words: list[str], streams: Streams) -> int
 async def _storage(shell: Shell, words: list[str], streams: Streams) -> int:
     """Run `kafka-storage`. The commands in the modules' scripts are handled here, which saves starting a process."""
     container = shell.container
+    words = _in_strict_form(words)
     try:
         args, unknown = storage.make_parser(words[0]).parse_known_args(words[1:])
     except storage.Usage as usage:
@@ -115,10 +116,10 @@ async def _storage(shell: Shell, words: list[str], streams: Streams) -> int:
         return 0
     for option in (word.partition("=")[0] for word in unknown if word.startswith("-")):
         raise Refused(f"klamm's containers cannot run `kafka-storage` with {option[:30]}")
-    if args.command == "random-uuid":
+    if args.command == "random-uuid" and not unknown:
         streams.out(f"{uuid_text(SystemEntropy().uuid())}\n".encode())
         return 0
-    file = shell.path(args.config_file or GENERATED_FILE)
+    file = shell.path(getattr(args, "config_file", GENERATED_FILE))
     if args.command == "format" and args.cluster_id:
         container.formatted_id = container.formatted_id or args.cluster_id
         if _is_default_format(shell, args, file):
@@ -133,10 +134,27 @@ async def _storage(shell: Shell, words: list[str], streams: Streams) -> int:
     paths = {f"KAFKA_{name.upper().replace('.', '_')}": str(value) for name, value in settings.items()}
     tool_shell = shell.child()
     tool_shell.environ = plan.environ | {"KAFKA_OPTS": shell.environ.get("KAFKA_OPTS", "")}  # `run_tool` maps its paths
-    words = [*words, "--config", file]  # the last one counts, and `run_tool` maps its path
+    if args.command != "random-uuid":
+        words = [*words, "--config", file]  # the last one counts, and `run_tool` maps its path
     if status := await run_tool(tool_shell, words, streams, {**container.files.variables, **paths}):
         raise Refused(f"kafka-storage has failed with status {status}: see the container's log")
     return 0
+
+
+def _in_strict_form(words: list[str]) -> list[str]:
+    """Rewrite the forms of `kafka-storage format` that the containers accept, but the tool's parser does not.
+
+    These are a cluster id that begins with a hyphen, `=true` after a flag, and a missing `--config`.
+    """
+    if words[1:2] != ["format"]:
+        return words
+    strict = [*words[:2], "--config", GENERATED_FILE]
+    for word in words[2:]:
+        if strict[-1] in ("-t", "--cluster-id"):
+            strict[-1] = f"--cluster-id={word}"
+        else:
+            strict.append(re.sub("^(--ignore-formatted|--standalone)=true$", r"\1", word))
+    return strict
 
 
 def _is_default_format(shell: Shell, args: argparse.Namespace, file: str) -> bool:

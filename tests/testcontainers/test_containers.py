@@ -79,6 +79,13 @@ def test_klamm_writes_nothing_into_a_read_only_mount_or_outside_the_container(en
     assert list(tmp_path.rglob("*")) == [mounted]
 
 
+def test_loose_forms_of_kafka_storage_format(endpoint):
+    container = endpoint.run(command="sleep infinity", files={"/own": "log.dirs=/data"})
+    for options in "-t -kU3OEVBNTcwNTJENDM2Qk -c /own", "-t MkU3OEVBNTcwNTJENDM2Qk --ignore-formatted=true":
+        assert container.exec_run(f"kafka-storage format {options}") == (0, b"")
+    assert container.exec_run("kafka-storage random-uuid extra").exit_code != 0
+
+
 def test_options_without_effect_are_named(endpoint):
     container = endpoint.run(command="sleep infinity", tmpfs={"/data": ""}, mem_limit="1g", user="root")
     assert container.logs().decode().splitlines() == [
