@@ -7,6 +7,9 @@ file has both, the Java client's count.
 from __future__ import annotations
 
 import os
+import re
+import sys
+from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from klamm.tuples import NamedTuple
@@ -33,6 +36,12 @@ _LIBRDKAFKA_PEM: Final = {
     "ssl.keystore.key": "ssl.key",
 }
 """librdkafka's prefix for each setting with PEM text. `.pem` follows for the text, or `.location` for a file."""
+_LIBRDKAFKA_LINE: Final = (
+    r"(?m)^[ \t]*(?:sasl\.(?:username|password|oauthbearer\.client\.secret)|ssl\.(?:ca|certificate|key)\.location)\b.*"
+)
+"""The lines with librdkafka's secrets and paths, in which a backslash is no escape."""
+_HASHED_NAME: Final = r"[0-9a-f]{8}\.\d+"
+"""The files that OpenSSL reads in a directory of CAs."""
 _HOST_CHECK: Final = "ssl.endpoint.identification.algorithm"
 
 
@@ -52,7 +61,19 @@ def read_settings(path: str | None) -> dict[str, str]:
         return {}
     from klamm.launch.settings_sources import read_properties
 
-    return {entry.name: entry.value.strip() for entry in read_properties(path)}
+    entries = read_properties(path, lambda text: re.sub(_LIBRDKAFKA_LINE, _with_escaped_backslashes, text))
+    return {entry.name: entry.value.strip() for entry in entries}
+
+
+def _with_escaped_backslashes(line: re.Match[str]) -> str:
+    return line[0].replace("\\", "\\\\")
+
+
+@cache  # a command can read its settings for both the brokers and the registry
+def _warn(text: str) -> None:
+    from klamm.system.plain_text import plain
+
+    print(f"klamm: warning: {plain(text)}", file=sys.stderr)
 
 
 def access_from(settings: Mapping[str, str]) -> ClientSecurity:
@@ -74,30 +95,52 @@ def access_from(settings: Mapping[str, str]) -> ClientSecurity:
 
 def _store_settings(settings: Mapping[str, str]) -> StoreSettings:
     """Return the TLS settings under the Java client's names. Errors name the setting that the user has written."""
-    from klamm.server.config.values import ConfigError
     from klamm.server.security.tls.stores import settings_of_client
-    from klamm.system.text_files import decode_leniently, read_limited
 
     texts, names = dict(settings), {}
-    for key, prefix in _LIBRDKAFKA_PEM.items():
-        store = ".".join(key.split(".")[:2])
-        if key in settings or f"{store}.location" in settings:
-            continue
-        path = settings.get(f"{prefix}.location", "")
-        means_system = prefix == "ssl.ca" and (path == "probe" or os.path.isdir(path))  # such as /etc/ssl/certs
-        if f"{prefix}.pem" in settings:
-            texts[key], names[key] = settings[f"{prefix}.pem"], f"{prefix}.pem"
-        elif path and not means_system:
-            names[key] = f"{prefix}.location"
-            try:
-                texts[key] = decode_leniently(read_limited(path))
-            except OSError as error:
-                raise ConfigError(names[key], path, f"a readable file: {error.strerror}") from None
-            if not texts[key].strip():
-                raise ConfigError(names[key], path, "a PEM file: the file is empty")
+    is_for_java = any(name == _JAAS or name.startswith(("ssl.truststore.", "ssl.keystore.")) for name in settings)
+    if not is_for_java:
+        for key, prefix in _LIBRDKAFKA_PEM.items():
+            if text := settings.get(f"{prefix}.pem"):
+                texts[key], names[key] = text, f"{prefix}.pem"
+            elif text := _pem_files(f"{prefix}.location", settings.get(f"{prefix}.location", "")):
+                texts[key], names[key] = text, f"{prefix}.location"
+        _warn_of_unused_tls_settings(texts)
     if texts.get(_HOST_CHECK) == "none":
         texts[_HOST_CHECK] = ""
     return settings_of_client(texts)._replace(name=lambda key: names.get(key, key))
+
+
+def _pem_files(name: str, path: str) -> str:
+    """Return the text of a PEM file, or of a directory of CAs.
+
+    If there is none, this warns and returns "". The path may only exist where the file's application runs.
+    """
+    from klamm.system.text_files import decode_leniently, read_limited
+
+    if path in ("", "probe"):  # librdkafka's word for the system's CAs
+        return ""
+    try:
+        paths = [path]
+        if os.path.isdir(path):
+            paths = [os.path.join(path, each) for each in os.listdir(path) if re.fullmatch(_HASHED_NAME, each)]
+        text = "\n".join(decode_leniently(read_limited(each)) for each in paths).strip()
+        problem = "" if text else "it has no certificate or key"
+    except OSError as error:
+        text, problem = "", str(error.strerror)
+    if problem:
+        instead = "; using the system's CAs" if name == "ssl.ca.location" else ""
+        _warn(f"ignored {name}={path}: {problem}{instead}")
+    return text
+
+
+def _warn_of_unused_tls_settings(texts: Mapping[str, str]) -> None:
+    if texts.get("ssl.crl.location"):
+        _warn("ignored ssl.crl.location: klamm's commands check no revocation list")
+    if texts.get("enable.ssl.certificate.verification", "").lower() == "false":
+        _warn("ignored enable.ssl.certificate.verification=false: klamm's commands always verify certificates")
+    if "ssl.keystore.certificate.chain" in texts and "ssl.keystore.key" not in texts:
+        _warn("ignored the client certificate: it needs ssl.key.location or ssl.key.pem")
 
 
 def mechanism_of(settings: Mapping[str, str]) -> str:
@@ -140,6 +183,8 @@ def login_options(settings: Mapping[str, str], mechanism: str) -> Mapping[str, s
     for variable in settings_from({"KAFKA_OPTS": os.environ.get("KAFKA_OPTS", "")}):
         location = variable.value
         if modules := read_jaas_file(location, system_properties(os.environ)).get(_SECTION):
+            if "sasl.username" in settings:
+                _warn(f"ignored sasl.username: the login comes from {location}, which KAFKA_OPTS names")
             return options_of(modules, _MODULES.get(mechanism, "ScramLoginModule"))
     names = _LIBRDKAFKA_OAUTH if mechanism == "OAUTHBEARER" else _LIBRDKAFKA_PASSWORD
     is_librdkafka = _LIBRDKAFKA_MECHANISM in settings or any(name in settings for name in names.values())
@@ -147,6 +192,8 @@ def login_options(settings: Mapping[str, str], mechanism: str) -> Mapping[str, s
         for name in names.values():
             if not settings.get(name):
                 raise ConfigError(name, None, f"a value, because {mechanism} needs {' and '.join(names.values())}")
-        return {option: settings[name] for option, name in names.items()}
+        pairs = (each.partition("=") for each in settings.get("sasl.oauthbearer.extensions", "").split(",") if each)
+        extensions = {f"extension_{name.strip()}": value.strip() for name, _, value in pairs}
+        return {option: settings[name] for option, name in names.items()} | extensions
     expected = f"a login module with the options username and password, or the section {_SECTION} in {location}"
     raise ConfigError(_JAAS, None, expected)

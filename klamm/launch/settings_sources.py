@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from klamm.server.config.sources.environment import settings_from
 from klamm.server.config.sources.properties import PropertiesError, Property, decode, escape_value, parse_properties
@@ -10,11 +10,11 @@ from klamm.server.config.values import ConfigError
 from klamm.system.text_files import read_limited
 
 
-def read_properties(path: str) -> list[Property]:
-    """Parse a `server.properties` file. Raises ConfigError or OSError."""
+def read_properties(path: str, prepare: Callable[[str], str] = str) -> list[Property]:
+    """Parse a `server.properties` file, after `prepare` has rewritten its text. Raises ConfigError or OSError."""
     data = read_limited(path)
     try:
-        return parse_properties(decode(data))
+        return parse_properties(prepare(decode(data)))
     except PropertiesError as error:
         raise ConfigError("--config", path, f"a valid properties file ({error})") from None
 

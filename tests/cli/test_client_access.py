@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from compat.features.commands.in_process import Done, klamm
+from klamm.cli.client_access import access_from, login_options, read_settings
 from klamm.cli.kafka_tools import run_tool
 from klamm.cli.main import main
 from klamm.testing import Cluster
@@ -109,7 +110,7 @@ def librdkafka_file(folder: Path, settings: dict[str, object]) -> str:
 @pytest.mark.parametrize("mechanism_name", ["sasl.mechanism", "sasl.mechanisms"])
 def test_with_the_settings_of_librdkafka(cluster: Cluster, tmp_path: Path, mechanism_name: str) -> None:
     settings = {
-        mechanism_name if name.startswith("sasl.mechanism") else name: str(value).replace("\\", "/")
+        mechanism_name if name.startswith("sasl.mechanism") else name: value
         for name, value in cluster.client_config.items()
     }
     options = ["-b", cluster.bootstrap_servers, "--command-config", librdkafka_file(tmp_path, settings)]
@@ -125,9 +126,7 @@ def test_with_the_settings_of_librdkafka(cluster: Cluster, tmp_path: Path, mecha
         ({"sasl.mechanisms": "GSSAPI"}, "sasl.mechanisms"),
         ({"sasl.username": "alice", "sasl.password": "secret"}, "expected PLAIN, SCRAM-SHA-256"),
         ({"sasl.mechanisms": "OAUTHBEARER"}, "sasl.oauthbearer.client.id: expected a value"),
-        ({"ssl.ca.location": "missing.pem"}, "ssl.ca.location"),
         ({"ssl.ca.pem": "no certificate"}, "ssl.ca.pem"),
-        ({"ssl.key.location": "missing.pem"}, "ssl.key.location"),
     ],
 )
 def test_errors_name_the_setting_of_librdkafka(tmp_path: Path, settings: dict[str, object], reason: str) -> None:
@@ -136,3 +135,38 @@ def test_errors_name_the_setting_of_librdkafka(tmp_path: Path, settings: dict[st
     assert done.status != 0
     assert reason in done.err
     assert "jaas" not in done.err.lower()
+
+
+@pytest.mark.parametrize(
+    ("settings", "warning"),
+    [
+        ({"ssl.ca.location": "missing.pem"}, "ignored ssl.ca.location=missing.pem: No such file"),
+        ({"ssl.ca.pem": "", "ssl.ca.location": "absent.pem"}, "ignored ssl.ca.location=absent.pem"),
+        ({"ssl.key.location": "missing.pem"}, "ignored ssl.key.location"),
+        ({"ssl.crl.location": "list.pem"}, "ignored ssl.crl.location"),
+        ({"enable.ssl.certificate.verification": "false"}, "always verify"),
+        ({"ssl.key.location": "elsewhere.pem", "sasl.jaas.config": "unused"}, ""),
+    ],
+)
+def test_an_unusable_tls_setting_of_librdkafka_gets_a_warning(capsys, settings, warning):
+    assert access_from({"security.protocol": "ssl", **settings}).tls is not None
+    printed = capsys.readouterr().err
+    assert warning in printed and bool(printed) == bool(warning)
+
+
+def test_a_directory_of_cas_replaces_the_systems(tmp_path: Path) -> None:
+    with Cluster(secure="tls") as secured:
+        (tmp_path / "0123abcd.0").write_bytes(Path(secured.client_config["ssl.ca.location"]).read_bytes())
+    assert (
+        access_from({"security.protocol": "ssl", "ssl.ca.location": str(tmp_path)}).tls.cert_store_stats()["x509"] == 1
+    )
+
+
+def test_librdkafkas_values_have_no_escapes(tmp_path: Path) -> None:
+    settings = {"sasl.password": "ab\\cd\\", "sasl.username": "ann", "ssl.ca.location": "C:\\certs\\new.pem"}
+    assert read_settings(librdkafka_file(tmp_path, settings)) == settings
+
+
+def test_librdkafkas_oauth_extensions() -> None:
+    settings = {f"sasl.oauthbearer.{name}": "a=1,b=2" for name in ("client.id", "client.secret", "extensions")}
+    assert login_options(settings, "OAUTHBEARER").items() >= {("extension_a", "1"), ("extension_b", "2")}
