@@ -40,7 +40,8 @@ class Policy(NamedTuple):
         return self.is_exactly_once and verdict in NOT_EXACTLY_ONCE
 
     def fails_for_gap(self, subject: str, *, is_new: bool) -> bool:
-        if UNTESTED in self.fail_on:
+        kind = subject.partition(":")[0]
+        if UNTESTED in self.fail_on or (kind in FAILING_ON_REQUEST and kind in self.fail_on):
             return True
         if subject == ORDER:
             return Verdict.REORDERED in self.fail_on

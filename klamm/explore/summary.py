@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, NotRequired, TypedDict, cast
 
+from klamm.explore.faults.fault import FAILING_ON_REQUEST
 from klamm.explore.gaps import Gap
 from klamm.explore.outputs import ROWS
 from klamm.explore.policy import ORDER, UNTESTED, Policy
@@ -126,6 +127,11 @@ def _gaps(search: Search, policy: Policy, findings: Sequence[FindingJson]) -> It
     if is_order_of_interest and not expectation.ordered:
         reason = "No key has two distinct records from one source in one output partition, so the order is not fixed."
         gaps.append(Gap(ORDER, reason, "Use a key twice in the input, and partition the output by that key."))
+    planned = {fault.kind for fault in search.plan.by_name.values()}
+    for kind in FAILING_ON_REQUEST:
+        if kind in policy.fail_on and kind not in planned and not search.is_replay:
+            reason = "No input topic begins with a JSON object that has fields."
+            gaps.append(Gap(kind, reason, f"Put such a record first, or do not fail on {kind}.", is_new=True))
     # A run without a clear verdict can still have a lesser finding for which the user wants to fail.
     failed = set()
     for run in search.outcomes:

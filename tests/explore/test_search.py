@@ -395,6 +395,18 @@ def test_a_missing_field_fails_no_build_that_has_not_asked_for_it(verdict, tmp_p
     assert status_with_json({}, *earlier, "--fail-on", "missing-field") == 0
 
 
+def test_a_requested_missing_field_fails_if_it_was_not_tested(capsys):
+    assert status_with_json({MISSING: "not_reached"}, "--fail-on", "missing-field") == 1
+    without_json = BASELINE._replace(behaviour=BILLING._replace(first_values={"orders": b"avro"}))
+
+    def search(options, replay):
+        return searched({}, replay, baseline=without_json._replace(options=options))[0]
+
+    assert run_command(["--", "app"], search) == 0
+    assert run_command(["--fail-on", "missing-field", "--", "app"], search) == 1
+    assert "No input topic begins with a JSON object" in capsys.readouterr().out
+
+
 def test_the_note_of_a_missing_field_says_how_to_fail_for_it(capsys):
     assert status_with_json({MISSING: "stuck"}, "--quick") == 0
     output = capsys.readouterr().out
