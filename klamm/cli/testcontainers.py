@@ -61,13 +61,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--skip-others",
         action="store_true",
-        help="run nothing for a Compose service that neither klamm nor a container\nengine can run, but report success",
+        help="only report success for a Compose service,\nif neither klamm nor a container engine can run it",
     )
     parser.add_argument(
         "--advertise-localhost",
         action="store_true",
-        help="tell clients on this machine localhost and the published port, if a\n"
-        "broker advertises only addresses such as kafka:9092",
+        help="give clients on this machine localhost and the published port,\n"
+        "for a broker that advertises only an address such as kafka:9092",
     )
     parser.add_argument(
         "--image",

@@ -36,7 +36,7 @@ def serve_host_clients(container: Container, config: BrokerConfig) -> None:
     locators = {}
     for bound in listeners.broker:
         numbers = container.ports.on_host(bound.port) if bound.port else []
-        # Without an advertised address, a listener already tells each client the address that this has connected to.
+        # Without an advertised address, a listener already tells each client the address to which it connected.
         if not numbers or listeners.is_open_to_all(bound):
             continue
         own = advertised.get(bound.name, bound)

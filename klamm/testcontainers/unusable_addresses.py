@@ -51,7 +51,7 @@ def warnings_about(container: Container) -> Iterator[str]:
     names = list(dict.fromkeys(hosts))
     yield (
         f"the broker advertises only the {'name' if len(names) == 1 else 'names'} {' and '.join(names)}, "
-        f"which programs on this machine cannot use. {advice}"
+        f"which programs on this machine cannot use without an entry in the hosts file. {advice}"
     )
 
 

@@ -69,7 +69,7 @@ def deserializer(class_name: str) -> Callable[[bytes], bytes]:
 class RecordText:
     """Formats records according to the formatter properties. The constructor raises ToolError for unsupported ones.
 
-    `delivery_count` returns that of the current record. Only a share consumer has one.
+    `delivery_count` returns how often the current record has been delivered. Only a share consumer has one.
     """
 
     def __init__(self, properties: Mapping[str, str], delivery_count: Callable[[], int] | None = None) -> None:

@@ -40,7 +40,7 @@ class _KeepsWriting(Exception):
 class Exploration:
     """`repeat` runs the test once with a follower, and returns whether the test has passed.
 
-    `failing` is that of `Options`.
+    `failing` has the verdicts and kinds of faults that fail the test.
     """
 
     def __init__(self, script: Script, failing: Collection[str], repeat: Callable[[Follower], bool]) -> None:
