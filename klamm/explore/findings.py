@@ -192,6 +192,8 @@ class Explanation:
         if self._difference.unjudged:
             return f"klamm cannot tell whether records are missing in {', '.join(self._difference.unjudged)}."
         if self._records:
+            if not self._difference.unknown:
+                return f"The application did not write {self._to_topics}, but has accepted records that klamm added."
             others = _topics_of(self._difference.unknown)
             return f"The application did not write {self._to_topics}, but wrote other records to {others}."
         return "The application wrote other records than in the clean runs."

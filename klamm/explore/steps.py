@@ -185,7 +185,7 @@ def _control_step(entry: Entry, *, is_cleanup: bool) -> Step:
         case "produce" if arguments.get("key") == ODD_KEY:
             what = "a record without a value"
             if "values" in arguments:
-                what = "records with an odd field"
+                what = "records with an odd or missing field"
             elif "value" in arguments:
                 what = "an unparsable record"
             return Step(entry.time, f"klamm writes {what} to {entry.topic}", "input", is_fault=True)

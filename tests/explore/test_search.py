@@ -407,6 +407,13 @@ def test_a_requested_missing_field_fails_if_it_was_not_tested(capsys):
     assert "No input topic begins with a JSON object" in capsys.readouterr().out
 
 
+def test_an_accepted_crash_at_garbage_does_not_skip_a_requested_missing_field(tmp_path):
+    (tmp_path / "accepted").write_text("stuck garbage:orders")
+    script, accept = {"garbage:orders": "stuck", MISSING: "stuck"}, ["--accept", tmp_path / "accepted"]
+    assert status_with_json(script, *accept) == 0
+    assert status_with_json(script, *accept, "--fail-on", "missing-field") == 1
+
+
 def test_the_note_of_a_missing_field_says_how_to_fail_for_it(capsys):
     assert status_with_json({MISSING: "stuck"}, "--quick") == 0
     output = capsys.readouterr().out

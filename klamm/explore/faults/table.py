@@ -186,7 +186,7 @@ def _gaps_of_odd_fields(behaviour: Behaviour, options: Options) -> list[Gap]:
         copies = copies_of(first)
         values = [each.value for each in options.seed.records.get(topic, ()) if isinstance(each, NewRecord)]
         if copies.has_further_fields or (copies.invalid and any(has_other_fields(each, first) for each in values)):
-            reason = f"Only the first record of {topic} gets odd values, and only in its first {FIELDS_MAX} fields."
+            reason = f"Only the first record of {topic} gets odd or missing fields, and only its first {FIELDS_MAX}."
             gaps.append(Gap(f"fields:{topic}", reason, "Put the record and the fields that matter first.", is_new=True))
     return gaps
 
@@ -540,7 +540,9 @@ class _Table:
         # Without a JSON object, the gap of `odd-field` says so.
         if values := incomplete_copies(self._behaviour.first_values.get(topic)):
             text = f"wrote copies of a record to {topic}, each without one of its fields"
-            fault = new(Kind.MISSING_FIELD, text, partial(in_the_log.add_odd_copies, values), len(values), Kind.GARBAGE)
+            # If the user asks for this fault, a bug that `garbage` has found must not skip it.
+            base = None if Kind.MISSING_FIELD in self._options.failing else Kind.GARBAGE
+            fault = new(Kind.MISSING_FIELD, text, partial(in_the_log.add_odd_copies, values), len(values), base)
             yield fault._replace(relatives=[f"{Kind.ODD_FIELD}:{topic}"])
         text = f"wrote a copy of a record to {topic}, in a transaction that it aborted"
         yield new(Kind.ABORTED_RECORD, text, partial(in_the_log.add_aborted, 1), 1)
