@@ -251,6 +251,12 @@ def _run(args: argparse.Namespace) -> int:
         return int(command.run(args))
 
 
+def _is_missing_tool(program: str, first_argument: str) -> bool:
+    """Return whether klamm runs through a link such as `kafka-features.sh`, and gets no command of its own."""
+    is_own = first_argument in COMMANDS or first_argument in ("--help", "-h", "--version")
+    return os.path.basename(program).startswith("kafka-") and not is_own
+
+
 def main(argv: Sequence[str] | None = None) -> int:
     """Run a command and return its exit status: 0 for success, 1 for failure, 2 for invalid arguments.
 
@@ -270,6 +276,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     arguments = _in_order(sys.argv[1:] if argv is None else argv) or ["--help"]
     if (tool := tool_name(arguments[0])) is not None:
         return run_tool(tool, _tool_arguments(tool, arguments[1:]))
+    if argv is None and _is_missing_tool(sys.argv[0], arguments[0]):
+        print(f"klamm: {os.path.basename(sys.argv[0])} is not among the tools that klamm has", file=sys.stderr)
+        return 1
     if argv is None and arguments[0] == "start":
         gc.set_threshold(50_000)  # avoid collections during imports; the node sets its own later
     if argv is None and arguments[0] in COMMANDS and COMMANDS[arguments[0]][0].startswith("commands."):

@@ -197,6 +197,17 @@ def test_a_link_runs_the_tool_that_it_is_named_after(tmp_path: Path) -> None:
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
     assert subprocess.check_output(command, text=True, env=environment) == "4.4.0\n"
     assert [tool_name(path) for path in ("/usr/bin/cub", "/usr/bin/klamm", "kafka.sh")] == ["cub", None, None]
+    (tmp_path / "kafka-features.sh").symlink_to(script)
+    command = [sys.executable, tmp_path / "kafka-features.sh", "--bootstrap-server", "localhost:1", "upgrade"]
+    ended = subprocess.run(command, text=True, env=environment, capture_output=True, check=False)
+    assert ended.returncode == 1 and "kafka-features.sh is not among the tools" in ended.stderr
+
+
+def test_a_bootstrap_server_without_a_host_is_on_this_machine(cluster: Cluster) -> None:
+    assert (
+        run_tool("kafka-topics", ["--bootstrap-server", cluster.bootstrap_servers.removeprefix("127.0.0.1"), "--list"])
+        == 0
+    )
 
 
 def test_server_start_takes_only_what_it_supports(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -162,7 +162,7 @@ def connect(
     if not bootstrap:
         raise InvalidArgument("--bootstrap-server must be specified")
     try:
-        servers = parse_bootstrap(bootstrap)
+        servers = parse_bootstrap(re.sub(r"(^|,)\s*:(?=\d+\s*(,|$))", r"\1localhost:", bootstrap))  # as in Java
     except ValueError:
         raise InvalidArgument(f"Invalid url in bootstrap.servers: {bootstrap}") from None
     settings = {**_read(config_file), **overrides}
