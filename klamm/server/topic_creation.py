@@ -115,7 +115,8 @@ class TopicCreation:
         for code, reason in reasons.items():
             affected = [name for name, topic_code in refused.items() if topic_code == code]
             log.warning("cannot create topic %s: %s: %s", _first_names(affected), errors.name_of(code), reason)
-        self.automatic.difference_update(refused)
+        # A topic exists already if a client asks a broker that has not heard of its creation yet.
+        self.automatic.difference_update(topic.name for topic in result.topics if topic.error_code)
         self._wait.settle(refused.__contains__)
 
     def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:

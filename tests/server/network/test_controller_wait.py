@@ -205,3 +205,10 @@ def test_a_response_may_ask_a_controller_that_responds_at_once():
     wait.respond(["block"], lambda: "second").then(results.append)
     wait.settle(lambda _: True)
     assert results == ["first", "second"]
+
+
+@pytest.mark.parametrize(("code", "automatic"), [(errors.NONE, {"t"}), (errors.TOPIC_ALREADY_EXISTS, set())])
+def test_a_topic_counts_as_automatic_only_if_this_request_has_created_it(harness, code, automatic):
+    harness.look("t")
+    harness.respond(code)
+    assert harness.broker.topics.automatic == automatic
