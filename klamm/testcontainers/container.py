@@ -104,8 +104,8 @@ class Container:
         self.stdin = asyncio.StreamReader()
         self.is_stdin_attached = False
         self.ports = Ports(self._reachable, host.host_ports, is_on_host=spec.network_mode == "host")
-        self.localhost_ports: Mapping[RegisteredAddress, int | None] = {}
-        """The port that `--advertise-localhost` gives clients for each of the broker's addresses. None keeps it."""
+        self.localhost_ports: Mapping[RegisteredAddress, int] = {}
+        """The port that `--advertise-localhost` gives clients for each of the broker's addresses, except loopback."""
         self.status: str = CREATED
         self.exit_code = 0
         self.error = ""

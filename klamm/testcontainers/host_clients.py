@@ -32,7 +32,7 @@ def serve_host_clients(container: Container, config: BrokerConfig) -> None:
     """Prepare the published listeners of a node that is about to start. This must run on the node's thread."""
     listeners = config.listeners
     advertised = {each.name: each for each in listeners.advertised_broker}
-    published: dict[RegisteredAddress, list[int]] = {}
+    published: dict[RegisteredAddress, int] = {}
     locators = {}
     for bound in listeners.broker:
         numbers = container.ports.on_host(bound.port) if bound.port else []
@@ -40,14 +40,15 @@ def serve_host_clients(container: Container, config: BrokerConfig) -> None:
         if not numbers or listeners.is_open_to_all(bound):
             continue
         own = advertised.get(bound.name, bound)
+        if own.host in LOOPBACK:  # it is meant for this machine, so a wrong port must fail as it does with Docker
+            continue
         host = advertised_host(own.host, bound.host)
-        published[RegisteredAddress(config.node_id, bound.name, host, own.port or bound.port)] = numbers
+        published[RegisteredAddress(config.node_id, bound.name, host, own.port or bound.port)] = numbers[0]
         container.ports.separate(bound.port)
         locators[bound.name] = _PublishedListener(container, bound.name, numbers)
     CURRENT.locators = locators
     if published:  # a Schema Registry's node shares Redpanda's container, and must not replace that broker's ports
-        is_usable = any(each.host in LOOPBACK and each.port in numbers for each, numbers in published.items())
-        container.localhost_ports = {each: None if is_usable else numbers[0] for each, numbers in published.items()}
+        container.localhost_ports = published
 
 
 class _PublishedListener(NamedTuple):
@@ -66,7 +67,7 @@ class _PublishedListener(NamedTuple):
         address = RegisteredAddress(node_id, self.name, host, port)
         owners = [each for each in list(self.container.host.containers.values()) if address in each.localhost_ports]
         owner = max(owners, key=self._closeness, default=None)
-        number = None if owner is None else owner.localhost_ports.get(address)
+        number = None if owner is None else owner.localhost_ports.get(address)  # its node may have restarted
         return (host, port) if number is None else (LOCALHOST, number)
 
     def _closeness(self, other: Container) -> tuple[bool, bool, bool]:

@@ -109,11 +109,12 @@ def test_a_container_in_this_machines_network(endpoint):
     assert told_inside(container, f"localhost:{port}") == [f"kafka:{port}"]
 
 
-def test_nothing_changes_for_a_broker_with_a_working_listener(endpoint):
-    port = free_port()
-    variables = TWO_LISTENERS | {"KAFKA_ADVERTISED_LISTENERS": f"IN://kafka:9092,OUT://127.0.0.1:{port}"}
+def test_a_listener_that_advertises_loopback_is_unchanged_even_if_its_port_is_wrong(endpoint):
+    port, wrong_port = free_port(), free_port()
+    variables = TWO_LISTENERS | {"KAFKA_ADVERTISED_LISTENERS": f"IN://kafka:9092,OUT://127.0.0.1:{wrong_port}"}
     container = broker(endpoint, variables, {9092: None, 9094: port})
-    assert (told(port), told(port_of(container))) == ({1: ("127.0.0.1", port)}, {1: ("kafka", 9092)})
+    assert told(port) == {1: ("127.0.0.1", wrong_port)}
+    assert told(port_of(container)) == {1: ("localhost", port_of(container))}
 
 
 def test_without_the_option_a_client_gets_the_name():
