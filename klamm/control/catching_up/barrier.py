@@ -71,7 +71,7 @@ async def catch_up(call: ControlCall, *finders: PartitionFinder) -> set[TopicPar
     except KafkaError as error:
         waiting.warnings.append(str(error))
     for reason in waiting.warnings:
-        call.warnings.append(f"the control may have missed what clients were told before it: {reason}")
+        call.warnings.append(f"the result may lack the latest writes or commits: {reason}")
     return hidden
 
 

@@ -80,8 +80,9 @@ def warning_for(name: str) -> str | None:
         return "can only be set dynamically"
     if name == "zookeeper.connect":
         return (
-            "was removed from Kafka and has no effect: brokers that share a ZooKeeper are separate clusters, "
-            "except under `klamm testcontainers`. Elsewhere, set process.roles and controller.quorum.voters"
+            "was removed from Kafka and has no effect: brokers that share a ZooKeeper are separate clusters, unless "
+            "you set process.roles and controller.quorum.voters. Ignore this under `klamm testcontainers`, which "
+            "joins them itself"
         )
     if name in REMOVED_KEYS or name.startswith(REMOVED_PREFIXES):
         return "was removed from Kafka and has no effect"
