@@ -335,7 +335,8 @@ def naming_file(path: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        error.filename = error.filename or path
+        if error.errno is not None:  # otherwise the name would replace the error's text
+            error.filename = error.filename or path
         raise
 
 
