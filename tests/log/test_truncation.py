@@ -6,6 +6,7 @@ import errno
 import os
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -14,12 +15,14 @@ import pytest
 from klamm.kproto import records
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import RealDisk
+from klamm.log.disk.disk_faults import PowerCut
 from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import validation
 from klamm.runtime.io_thread import LanesIo
 from tests.deferred_io import DeferredIo
+from tests.log.conftest import LogHarness
 from tests.log.follower_logs import fetched, offsets
 
 ID = bytes(range(16))
@@ -373,3 +376,24 @@ def test_a_new_leader_does_not_wait_for_the_descriptors_of_checkpoints(harness: 
         io.drain()
     assert harness.append(log).base_offset == 3 and offsets(log) == [0, 1, 2, 3]
     io.close()
+
+
+@pytest.mark.parametrize("cut_to", [0, 3])
+def test_a_kill_during_a_truncation_leaves_a_start_of_the_log(cut_to: int) -> None:
+    ends = set()
+    for operations in range(80):
+        harness = LogHarness()
+        harness.disk = FaultyDisk()
+        log = harness.open({"internal.segment.bytes": 300})
+        for _ in range(12):
+            harness.append(log, harness.batch(1))
+        harness.disk.cut_power_after(operations)
+        with suppress(PowerCut):
+            log.truncate_to(cut_to)
+        harness.disk.cut_power_after(10**6)
+        harness.disk.process_kill()
+        reopened = harness.open()
+        reopened.advance_high_watermark()
+        assert offsets(reopened) == list(range(reopened.log_end_offset))
+        ends.add(reopened.log_end_offset)
+    assert {cut_to, 12} < ends

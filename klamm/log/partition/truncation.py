@@ -63,7 +63,9 @@ class FileCut:
         self.is_started = False
         self._disk = log_dir.disk
         self._directory = directory
-        self._removed = removed
+        # The segments after the new end go newest first. After a crash, the rest is then still a start of the log.
+        after_end = [each for each in removed if each.base_offset >= offsets.stop]
+        self._removed = [*reversed(after_end), *(each for each in removed if each.base_offset < offsets.stop)]
         self._path = last.path
         self.position: int | None = None
         """The new size of the last segment's file, or None if it is unchanged."""

@@ -174,7 +174,8 @@ class Ledger:
             if self.start_max < entry.next_offset <= self.flushed_end and entry.base_offset not in there:
                 self.fail(f"the batch at {entry.base_offset} is lost, all below {self.flushed_end} was flushed")
         below = [entry for entry in self.entries if entry.base_offset not in there]
-        if kept and kept[0] in cut:  # a power cut has kept only the removal of a truncated log's first segments
+        starts_in_cut = kept[0] in cut if kept else any(entry.next_offset == start for entry in cut)
+        if starts_in_cut:  # a power cut has kept only the removal of a truncated log's first segments
             below += [entry for entry in cut if entry.next_offset <= start and entry not in below]
         # What was deleted has left its traces in producers and transactions.
         self._deleted = [entry for entry in self._deleted if entry not in kept]
