@@ -96,7 +96,8 @@ def test_controls(language, read):
     assert offered.keys() == CONTROLS.keys()
     declared = {(name, each.name) for name, control in CONTROLS.items() for each in control.parameters}
     differences = declared ^ {(name, argument) for name, arguments in offered.items() for argument in arguments}
-    undeclared = "timeout", "types", "checks_absence"  # every control has a timeout, and only packages pass the others
+    # Every control has a timeout, and only packages pass the others.
+    undeclared = "timeout", "types", "checks_absence", "has_matched"
     assert {each for each in differences if each[0] != "fault" and each[1] not in undeclared} == NOT_OFFERED[language]
 
 
