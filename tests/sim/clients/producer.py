@@ -87,6 +87,8 @@ class Producer:
         self._waiting: list[_Batch] = []
         self._has_begun = self._has_begun_late = False
         """Whether a batch of this producer id is in the log; whether one came in before those in front of it."""
+        self._acknowledged_era = client.history.era
+        """The era of the last acknowledgement. A loss since then may have removed all batches of this producer."""
 
     async def run(self) -> None:
         """Until `is_ending`, and then until all is acknowledged."""
@@ -195,8 +197,9 @@ class Producer:
                 history.counts["acknowledged behind a failure"] += 1
                 # Of a producer that it knows nothing of a leader takes any sequence, as Kafka's does: one that has
                 # refused the first batch and is let write again meanwhile begins with the next.
-                self._has_begun_late = self._has_begun_late or not self._has_begun
-            self._has_begun = True
+                may_be_unknown = not self._has_begun or era != self._acknowledged_era
+                self._has_begun_late = self._has_begun_late or may_be_unknown
+            self._has_begun, self._acknowledged_era = True, era
             if era == history.era and code == errors.NONE:
                 self.ledger.acknowledge(result.base_offset, batch.values)
                 history.counts["records acknowledged"] += len(batch.values)
