@@ -164,6 +164,7 @@ _ROWS: Final[dict[str, tuple[Callable[[str], Figures], int]]] = {
 def main() -> None:
     if len(sys.argv) < 2 or set(sys.argv[2:]) - _ROWS.keys():
         sys.exit(__doc__)
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job's children would ignore an early Ctrl-C
     for python in sys.executable, sys.argv[1]:
         subprocess.run([python, "-I", "-c", _COMPILE], check=True)
     for row in sys.argv[2:] or _ROWS:
