@@ -339,7 +339,7 @@ class MetadataNode:
             tuple(voter.node_id for voter in settings.static_voters),
             settings.tokens,
             settings.replaces_cluster,
-            settings.is_lenient,
+            settings.skips_dead_sessions,
         )
         self.active = ActiveController(
             self.log,

@@ -74,7 +74,7 @@ class MetadataSettings(NamedTuple):
     segment_ms: int = 604_800_000
     snapshots: SnapshotSettings = SnapshotSettings()
     replaces_cluster: bool = False
-    is_lenient: bool = False
+    skips_dead_sessions: bool = False
 
 
 def read_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, history: QuorumHistory) -> ReplayedLog:

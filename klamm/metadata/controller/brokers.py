@@ -64,9 +64,9 @@ class BrokerControl:
         cluster_id: str,
         local_broker_id: int | None,
         session_timeout_ms: float,
-        is_lenient: bool = False,
+        skips_dead_sessions: bool = False,
     ) -> None:
-        self._is_lenient = is_lenient
+        self._skips_dead_sessions = skips_dead_sessions
         self._state = state
         self._next_offset = next_offset
         self._leadership = leadership
@@ -119,7 +119,7 @@ class BrokerControl:
         to this controller, its session counts all the same, as tests of a single broker's failure expect.
         """
         existing = self._state().cluster.brokers.get(request.broker_id)
-        if not self._is_lenient or existing is None or self._sessions.has_sent_heartbeat(request.broker_id):
+        if not self._skips_dead_sessions or existing is None or self._sessions.has_sent_heartbeat(request.broker_id):
             return False
         return not set(existing.log_dirs).isdisjoint(request.log_dirs)
 

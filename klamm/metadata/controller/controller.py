@@ -55,7 +55,7 @@ class ControllerSettings(NamedTuple):
     static_voters: tuple[int, ...] = ()
     tokens: TokenSettings = TokenSettings()
     replaces_cluster: bool = False
-    is_lenient: bool = False
+    skips_dead_sessions: bool = False
 
 
 class Controller:
@@ -81,7 +81,7 @@ class Controller:
             settings.cluster_id,
             settings.local_broker_id,
             settings.session_timeout_ms,
-            settings.is_lenient,
+            settings.skips_dead_sessions,
         )
         self.elections = ElectionControl(self.state, self.leadership, settings.elections)
         self.controllers = ControllerRegistrations(self.state, settings.node_id)

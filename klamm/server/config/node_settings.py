@@ -105,7 +105,7 @@ def metadata_settings(config: BrokerConfig) -> MetadataSettings:
         bootstrap_servers=tuple((s.host, s.port) for s in config.quorum_bootstrap_servers if s.port),
         is_broker=config.is_broker,
         replaces_cluster=config.bool("klamm.replaces.cluster"),
-        is_lenient=config.bool("klamm.lenient"),
+        skips_dead_sessions=config.bool("klamm.lenient") and not config.is_set("broker.session.timeout.ms"),
         quorum=RaftSettings(
             listener_name=listener_name,
             election_timeout_ms=config.int("controller.quorum.election.timeout.ms"),

@@ -26,13 +26,15 @@ TOPIC = b"t" * 16
 class Cluster:
     """Applies decisions at once. `timers`: the current timers."""
 
-    def __init__(self, *records: Any, local: int | None = None, is_lenient: bool = False) -> None:
+    def __init__(self, *records: Any, local: int | None = None, skips_dead_sessions: bool = False) -> None:
         self.image: MetadataImage = EMPTY
         self.offset = 0
         self.apply([m.FeatureLevelRecord(name=n, feature_level=level) for n, level in BOOTSTRAP.items()])
         self.apply(records)
         leadership = Leadership(lambda: self.image, 1, {})
-        self.control = BrokerControl(lambda: self.image, lambda: self.offset, leadership, "c", local, 9000, is_lenient)
+        self.control = BrokerControl(
+            lambda: self.image, lambda: self.offset, leadership, "c", local, 9000, skips_dead_sessions
+        )
         self.timers: dict[Any, SetTimer] = {}
         self._set(self.control.on_leadership())
 
@@ -224,13 +226,13 @@ def test_unregistering_ends_the_session() -> None:
 
 
 @pytest.mark.parametrize(
-    ("is_lenient", "has_beaten", "directory", "is_accepted"),
+    ("skips_dead_sessions", "has_beaten", "directory", "is_accepted"),
     [(True, False, 1, True), (False, False, 1, False), (True, True, 1, False), (True, False, 7, False)],
 )
 def test_a_broker_that_has_crashed_with_the_controller_can_return_at_once(
-    is_lenient: bool, has_beaten: bool, directory: int, is_accepted: bool
+    skips_dead_sessions: bool, has_beaten: bool, directory: int, is_accepted: bool
 ) -> None:
-    cluster = Cluster(is_lenient=is_lenient)
+    cluster = Cluster(skips_dead_sessions=skips_dead_sessions)
     old_epoch = cluster.register(1)
     cluster.beat(1)
     cluster.control.on_leadership()
