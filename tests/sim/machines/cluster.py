@@ -20,7 +20,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.log.disk.disk_faults import Operation
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
-from klamm.metadata.storage_format import StorageError
+from klamm.metadata.storage_format import ACCEPT_LOSS, StorageError
 from klamm.runtime.clock import Clock
 from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import IoThread
@@ -98,6 +98,8 @@ class Machine:
         self.is_serving = self.is_stopping = False
         self.is_disk_failed = False
         """Whether MORE_DATA fails; it is repaired or replaced before the next start."""
+        self._is_disk_new = False
+        """Whether MORE_DATA was replaced, and the node has not served since."""
         self.failure: str | None = None
         self.on_change: Callable[[], None] = lambda: None
         """Called when the node begins to serve, and when it has ended."""
@@ -170,12 +172,18 @@ class Machine:
                 self.has_refused = True
                 self.kill()
                 return
+            if self._is_disk_new and isinstance(error, StorageError) and self._names_only_last_copies(error):
+                cluster.note("accepts the loss", self.name, error)
+                self.kill()
+                cluster.loop.harness.call(self._start_with_loss)
+                return
             if not node.failed.done():
                 cluster.note("does not start", self.name, repr(error))
                 cluster.fail(f"I11: {self.name} does not start: {error!r}", error)
                 return
         else:
             self.is_serving = True
+            self._is_disk_new = False
             cluster.note("serves", self.name)
             self.on_change()
         self.failure = reason = await node.failed
@@ -239,6 +247,25 @@ class Machine:
         if is_replaced and self.disk.exists(MORE_DATA):
             self.disk.remove_tree(MORE_DATA)
             self.disk.fsync_directory("/")
+            self._is_disk_new = True
+
+    def _names_only_last_copies(self, refusal: StorageError) -> bool:
+        """Whether a refused start names lost partitions, and no machine has a directory for any of them.
+
+        This happens if a topic is created just as one broker loses a disk and the other replica's broker is killed.
+        """
+        names, is_about_partitions, _ = str(refusal).partition(": not found in ")
+        machines = self.cluster.machines.values()
+        return bool(is_about_partitions) and not any(
+            machine.disk.exists(f"{directory}/{name}")
+            for name in re.findall(r"[\w.-]+-\d+", names)
+            for machine in machines
+            for directory in machine.config.log_dirs
+        )
+
+    def _start_with_loss(self) -> None:
+        self.disk.write_atomic(f"{DATA}/{ACCEPT_LOSS}", b"")
+        self.start()
 
     def freeze(self) -> None:
         if self.owner is not None:
