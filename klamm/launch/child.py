@@ -26,7 +26,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.launch.logs import configure
 from klamm.launch.node import NodeInfo, NodeInProcess, not_running, result_unless_ended
 from klamm.launch.plan import ClusterPlan, NodePlan
-from klamm.launch.runner import NodeExited, Runner, run_main, serve
+from klamm.launch.runner import SHORT_LEAVE_TIMEOUT_S, NodeExited, Runner, leave, run_main, serve
 from klamm.launch.spec import ClusterSpec
 from klamm.runtime.tasks import spawn
 from klamm.server.config.sources.properties import Property
@@ -249,8 +249,8 @@ async def main() -> int:
             else:
                 number, function, arguments = _read_call(line.removeprefix(b"call "))
                 asyncio.ensure_future(node.call(function, arguments)).add_done_callback(partial(called, number))
-        if line == _PARENT_EXITED and plan.in_memory:
-            await node.leave()  # all nodes stop with their parent, which could not tell them so if it was killed
+        if line == _PARENT_EXITED:  # all nodes stop with their parent, which could not tell them so if it was killed
+            await leave([node], SHORT_LEAVE_TIMEOUT_S)
 
     def called(number: int, call: asyncio.Future[Any]) -> None:
         respond("result", number=number, value=_outcome(call))

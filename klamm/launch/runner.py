@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from klamm.launch.ports import Ports
 
 _LEAVE_TIMEOUT_S: Final = 10.0
+SHORT_LEAVE_TIMEOUT_S: Final = 1.0
+"""The limit for leaving if another node may be gone. The controller would wait for that node's session to expire."""
 NO_LIMIT_S: Final = 7 * 24 * 3600.0
 """The timeout of a step whose caller has its own limit. It is finite, because Kafka's requests need a number."""
 
@@ -169,10 +171,8 @@ class Runner:
             if self.controlled is not None:
                 await self.controlled.release_disturbed()
             brokers = [node for node in self.nodes if node.plan.is_broker]
-            if leaving := self._leaving_together():
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(_LEAVE_TIMEOUT_S):
-                        await asyncio.gather(*(node.leave() for node in leaving))
+            are_all_running = all(node.is_ready for node in self.nodes)
+            await leave(self._leaving_together(), _LEAVE_TIMEOUT_S if are_all_running else SHORT_LEAVE_TIMEOUT_S)
             await asyncio.gather(*(node.stop() for node in brokers))
             await asyncio.gather(*(node.stop() for node in self.nodes))
 
@@ -182,10 +182,9 @@ class Runner:
         if self.plan.spec.memory:
             # A single node may belong to a cluster that continues without it, and then needs new leaders.
             return [node for node in running if self.plan.spec.brokers is not None or _is_only_voter(node)]
-        # Combined nodes give up their leaderships while all are still running. Otherwise the last one would wait
-        # forever for a quorum.
-        controllers = [node for node in running if node.plan.is_controller]
-        return controllers if len(controllers) > 1 else []
+        # Brokers give up their leaderships while all nodes are still running. Otherwise the last one might wait in vain
+        # for a quorum.
+        return running if len(self.nodes) > 1 else []
 
     async def kill(self) -> None:
         await self._end_controls()
@@ -232,6 +231,13 @@ class Runner:
         if not starting.cancelled():
             starting.result()
         return not starting.cancelled()
+
+
+async def leave(nodes: Iterable[NodeRunner], timeout_s: float) -> None:
+    """Prepare nodes for a stop of the whole cluster. After `timeout_s`, they keep their remaining leaderships."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            await asyncio.gather(*(node.leave() for node in nodes))
 
 
 async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], None]) -> int:
