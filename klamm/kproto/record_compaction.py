@@ -16,6 +16,7 @@ from klamm.kproto import compression, records
 from klamm.kproto.batch_header import (
     CONTROL,
     DELETE_HORIZON,
+    HEADER_SIZE,
     LOG_APPEND_TIME,
     MAGIC,
     TRANSACTIONAL,
@@ -47,15 +48,12 @@ def read_keys(batch: Batch) -> BatchKeys:
         return _read_legacy_keys(batch)
     if not 0 <= batch.base_offset <= BASE_OFFSET_MAX:
         raise CorruptBatch(f"a batch has the invalid base offset {batch.base_offset}")
-    payload = bytes(records.payload(batch))
     try:
-        try:
-            offsets, keys, is_tombstone = scan_keys(payload, batch.count, batch.base_offset)
-        except ValueError:
-            if not batch.compression:
-                raise
-            payload = with_exact_lengths(payload, batch.count)  # Produce does not check them in a compressed batch
-            offsets, keys, is_tombstone = scan_keys(payload, batch.count, batch.base_offset)
+        if batch.compression:  # Produce does not check the declared lengths of its records
+            payload = with_exact_lengths(records.payload(batch), batch.count)
+        else:
+            payload = batch.view[HEADER_SIZE:].tobytes()
+        offsets, keys, is_tombstone = scan_keys(payload, batch.count, batch.base_offset)
     except ValueError:
         raise InvalidRecord(f"the batch at offset {batch.base_offset} has malformed records") from None
     return tuple.__new__(BatchKeys, (offsets, keys, is_tombstone, payload))  # faster than calling the class

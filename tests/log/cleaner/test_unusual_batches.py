@@ -83,6 +83,12 @@ def test_wrong_lengths_in_a_compressed_batch_do_not_stop_compaction(harness, len
     assert compacted(harness, rows, compression.GZIP) == "x1 k3"
 
 
+def test_a_wrong_length_that_leads_to_a_plausible_record_is_corrected():
+    rows = [record(0, "k0", length_error=-2), record(1, "k1", write_varint(49) + b"v" * 49)]
+    batch = records.validate_batch(batch_of(b"".join(rows), 2, compression.GZIP))
+    assert read_keys(batch).keys == [b"k0", b"k1"]
+
+
 def test_a_full_map_does_not_cover_the_batches_up_to_an_offset_beyond_its_batch():
     offset_map = OffsetMap(buffer_bytes=24 * 2, load_factor=1.0)
     batch = records.validate_batch(batch_of(b"".join(with_deltas("abc", 0, 100, 2)), 3))
