@@ -241,7 +241,7 @@ def test_a_partition_that_a_clean_shutdown_has_not_seen_is_recovered(harness: An
     assert harness.started().logs["t", 0].end_offset_for_epoch(0) == (0, 2)
 
 
-@pytest.mark.parametrize("content", [None, b"garbage"])
+@pytest.mark.parametrize("content", [None, b"garbage", b"", b"0\n"])
 def test_a_lost_recovery_point_checkpoint_does_not_cut_a_clean_log(harness: Any, content: bytes | None) -> None:
     harness.disk = disk = FaultyDisk()
     dirs = harness.started()
@@ -251,7 +251,7 @@ def test_a_lost_recovery_point_checkpoint_does_not_cut_a_clean_log(harness: Any,
     dirs.close(7)
     disk.flip_bit("/data/t-0/00000000000000000000.log", 8 * 40)
     disk.remove("/data/recovery-point-offset-checkpoint")
-    if content:
+    if content is not None:
         disk.write_atomic("/data/recovery-point-offset-checkpoint", content)
     assert harness.started().logs["t", 0].log_end_offset == 3
 

@@ -174,4 +174,4 @@ def _was_put_back(plan: DirectoryPlan, key: TopicPartition) -> bool:
     """
     directory = plan.directory
     path = f"{directory.path}/{checkpoint.RECOVERY_POINT}"
-    return key not in plan.recovery_points and checkpoint.omits(directory.disk, path, key)
+    return key not in plan.recovery_points and checkpoint.is_complete(directory.disk, path)

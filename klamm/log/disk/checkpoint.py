@@ -68,10 +68,11 @@ def number(text: str, bits: int, path: str) -> int:
     return value
 
 
-def omits(disk: Disk, path: str, key: TopicPartition) -> bool:
-    """Return whether a checkpoint file is intact, and has no entry for a partition."""
+def is_complete(disk: Disk, path: str) -> bool:
+    """Return whether a checkpoint file is valid and has a count line, so that a partition's absence means something."""
     try:
-        return disk.exists(path) and key not in read_offsets(disk, path)
+        read_offsets(disk, path)
+        return len(disk.read(path).split()) >= 2
     except (MalformedCheckpoint, OSError):
         return False
 

@@ -51,6 +51,9 @@ def _repair_checkpoint(actions: Actions, checked: DirectoryChecked, name: str, e
         risk = "; deleted records of a log without a readable entry may come back"
         actions.move_file(path, "its format is invalid" + (risk if name == checkpoint.LOG_START_OFFSET else ""))
         changes.append(f"the {len(offsets)} readable entries")
+        if name == checkpoint.RECOVERY_POINT and checked.is_clean:
+            # Startup would recover a log without an entry, and cut it at its first damaged batch.
+            offsets = dict.fromkeys(_partitions_in(actions, checked.path), 0) | offsets
     elif name in checked.checkpoints:
         offsets = checked.checkpoints[name]
     else:
@@ -64,6 +67,11 @@ def _repair_checkpoint(actions: Actions, checked: DirectoryChecked, name: str, e
         changes += [f"{t}-{i} starts at offset {offset}" for (t, i), offset in sorted(checked.lost_starts.items())]
     if changes:
         _write(actions, path, lowered, "; ".join(changes))
+
+
+def _partitions_in(actions: Actions, path: str) -> list[TopicPartition]:
+    names = map(partition_name, actions.disk.list_directory(path))
+    return [(name.topic, name.partition) for name in names if name is not None]
 
 
 def _lowered(

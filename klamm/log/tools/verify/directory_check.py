@@ -212,7 +212,7 @@ def _read_checkpoint(disk: Disk, checked: DirectoryChecked, name: str, report: R
     path = f"{checked.path}/{name}"
     try:
         checked.checkpoints[name] = checkpoint.read_offsets(disk, path)
-        checked.has_recovery_points |= name == checkpoint.RECOVERY_POINT and disk.exists(path)
+        checked.has_recovery_points |= name == checkpoint.RECOVERY_POINT and checkpoint.is_complete(disk, path)
     except checkpoint.MalformedCheckpoint as error:
         checked.malformed.append(name)
         recovery = "klamm ignores it; Kafka takes the log directory offline or ignores it, depending on the file"

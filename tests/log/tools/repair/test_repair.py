@@ -168,6 +168,12 @@ def test_checkpoints(data: Path, run: Any) -> None:
     assert (data / f"{checkpoint.HIGH_WATERMARK}.quarantine").read_text().endswith("garbage\n")
 
 
+def test_a_repaired_recovery_point_checkpoint_lists_every_cleanly_closed_log(data: Path, run: Any) -> None:
+    (data / checkpoint.RECOVERY_POINT).write_text("garbage")
+    assert run("repair", "--json", data)[0] == 0
+    assert ("t", 0) in checkpoint.read_offsets(RealDisk(), str(data / checkpoint.RECOVERY_POINT))
+
+
 def test_metadata_is_not_given_up_unasked(data: Path, run: Any) -> None:
     path = data / "__cluster_metadata-0" / "00000000000000000000.log"
     flip(path, 70)
