@@ -40,6 +40,8 @@ _LIBRDKAFKA_LINE: Final = (
     r"(?m)^[ \t]*(?:sasl\.(?:username|password|oauthbearer\.client\.secret)|ssl\.(?:ca|certificate|key)\.location)\b.*"
 )
 """The lines with librdkafka's secrets and paths, in which a backslash is no escape."""
+_ONLY_JAVA: Final = (_JAAS, "ssl.keystore.type", "ssl.keystore.key", "ssl.keystore.certificate.chain")
+"""The settings that show, as a trust store does, that a file is for the Java client."""
 _HASHED_NAME: Final = r"[0-9a-f]{8}\.\d+"
 """The files that OpenSSL reads in a directory of CAs."""
 _HOST_CHECK: Final = "ssl.endpoint.identification.algorithm"
@@ -98,14 +100,20 @@ def _store_settings(settings: Mapping[str, str]) -> StoreSettings:
     from klamm.server.security.tls.stores import settings_of_client
 
     texts, names = dict(settings), {}
-    is_for_java = any(name == _JAAS or name.startswith(("ssl.truststore.", "ssl.keystore.")) for name in settings)
-    if not is_for_java:
+    has_trust_store = any(name.startswith("ssl.truststore.") for name in settings)
+    if not has_trust_store and settings.keys().isdisjoint(_ONLY_JAVA):
         for key, prefix in _LIBRDKAFKA_PEM.items():
+            if key.startswith("ssl.keystore.") and settings.get("ssl.keystore.location"):
+                continue  # both clients read a PKCS#12 file under this name
             if text := settings.get(f"{prefix}.pem"):
                 texts[key], names[key] = text, f"{prefix}.pem"
             elif text := _pem_files(f"{prefix}.location", settings.get(f"{prefix}.location", "")):
                 texts[key], names[key] = text, f"{prefix}.location"
         _warn_of_unused_tls_settings(texts)
+    elif not has_trust_store:
+        for name in ("ssl.ca.location", "ssl.ca.pem"):
+            if settings.get(name, "") not in ("", "probe"):
+                _warn(f"ignored {name}, because the file has the Java client's settings: set ssl.truststore.location")
     if texts.get(_HOST_CHECK) == "none":
         texts[_HOST_CHECK] = ""
     return settings_of_client(texts)._replace(name=lambda key: names.get(key, key))

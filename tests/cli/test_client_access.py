@@ -6,6 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, load_pem_private_key
+from cryptography.hazmat.primitives.serialization.pkcs12 import serialize_key_and_certificates
+from cryptography.x509 import load_pem_x509_certificate
 
 from compat.features.commands.in_process import Done, klamm
 from klamm.cli.client_access import access_from, login_options, read_settings
@@ -145,6 +148,7 @@ def test_errors_name_the_setting_of_librdkafka(tmp_path: Path, settings: dict[st
         ({"ssl.key.location": "missing.pem"}, "ignored ssl.key.location"),
         ({"ssl.crl.location": "list.pem"}, "ignored ssl.crl.location"),
         ({"enable.ssl.certificate.verification": "false"}, "always verify"),
+        ({"ssl.ca.location": "ca.pem", "sasl.jaas.config": "unused"}, "set ssl.truststore.location"),
         ({"ssl.key.location": "elsewhere.pem", "sasl.jaas.config": "unused"}, ""),
     ],
 )
@@ -160,6 +164,19 @@ def test_a_directory_of_cas_replaces_the_systems(tmp_path: Path) -> None:
     assert (
         access_from({"security.protocol": "ssl", "ssl.ca.location": str(tmp_path)}).tls.cert_store_stats()["x509"] == 1
     )
+
+
+def test_librdkafkas_ca_counts_beside_a_pkcs12_key_store(tmp_path: Path) -> None:
+    with Cluster(secure="mtls") as secured:
+        config = secured.client_config
+        key = load_pem_private_key(Path(config["ssl.key.location"]).read_bytes(), None)
+        certificate = load_pem_x509_certificate(Path(config["ssl.certificate.location"]).read_bytes())
+        store = tmp_path / "client.p12"
+        store.write_bytes(serialize_key_and_certificates(b"c", key, certificate, None, BestAvailableEncryption(b"pw")))
+        settings = {name: config[name] for name in ("security.protocol", "ssl.ca.location")}
+        file = librdkafka_file(tmp_path, {**settings, "ssl.keystore.location": store, "ssl.keystore.password": "pw"})
+        done = klamm("topics", "list", "-b", secured.bootstrap_servers, "--command-config", file)
+    assert (done.status, done.err) == (0, "")
 
 
 def test_librdkafkas_values_have_no_escapes(tmp_path: Path) -> None:
