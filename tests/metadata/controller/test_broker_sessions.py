@@ -19,6 +19,9 @@ from klamm.metadata.controller.brokers import BrokerControl
 from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.features import BOOTSTRAP, SUPPORTED
 from klamm.metadata.image.image import EMPTY, MetadataDelta, MetadataImage
+from klamm.server.config.broker_config import BrokerConfig
+from klamm.server.config.node_settings import metadata_settings
+from klamm.server.config.sources.profiles import TEST
 
 TOPIC = b"t" * 16
 
@@ -223,6 +226,12 @@ def test_unregistering_ends_the_session() -> None:
     assert cluster.image.topics.by_id[TOPIC].partitions[0].leader == 1
     told = cluster.carry_out(cluster.control.unregister(UnregisterBrokerRequest(broker_id=2)))
     assert told.error_code == errors.BROKER_ID_NOT_REGISTERED
+
+
+@pytest.mark.parametrize(("overrides", "skips"), [({}, True), ({"broker.session.timeout.ms": "9000"}, False)])
+def test_a_session_timeout_that_the_user_has_set_is_never_skipped(overrides: dict[str, str], skips: bool) -> None:
+    config = BrokerConfig.load(profile=TEST, overrides=overrides, environ={})
+    assert metadata_settings(config).skips_dead_sessions == skips
 
 
 @pytest.mark.parametrize(

@@ -253,15 +253,19 @@ class Machine:
         """Whether a refused start names lost partitions, and no machine has a directory for any of them.
 
         This happens if a topic is created just as one broker loses a disk and the other replica's broker is killed.
+        The ledgers still require every acknowledged record.
         """
-        names, is_about_partitions, _ = str(refusal).partition(": not found in ")
-        machines = self.cluster.machines.values()
-        return bool(is_about_partitions) and not any(
-            machine.disk.exists(f"{directory}/{name}")
-            for name in re.findall(r"[\w.-]+-\d+", names)
-            for machine in machines
+        named = re.match(r"([\w.-]+-\d+(?:, [\w.-]+-\d+)*): not found in ", str(refusal))
+        if named is None:
+            return False
+        present = {
+            re.sub(r"\.\w+-(stray|delete|future)$", "", name)
+            for machine in self.cluster.machines.values()
             for directory in machine.config.log_dirs
-        )
+            if machine.disk.exists(directory)
+            for name in machine.disk.list_directory(directory)
+        }
+        return present.isdisjoint(named[1].split(", "))
 
     def _start_with_loss(self) -> None:
         self.disk.write_atomic(f"{DATA}/{ACCEPT_LOSS}", b"")
