@@ -819,9 +819,14 @@ class PartitionLog:
         """Return the age of a segment's newest record. Raises OSError."""
         age_ms = now_ms - segment.largest_timestamp
         if self.log_dir.ages.marks:
-            is_active = segment is self.active_segment
-            age_ms += self.added_ms((self.next_offset if is_active else segment.next_offset()) - 1)
+            age_ms += self.added_ms(self._end_offset_of(segment) - 1)
         return age_ms
+
+    def _end_offset_of(self, segment: LogSegment) -> int:
+        following = self.segments.after(segment)
+        if following is None:
+            return self.next_offset
+        return following.base_offset if segment.has_pending_writes else segment.next_offset()
 
     def ages_changed(self) -> None:
         """Update the active segment after tests have added artificial age to records, because that age counts towards

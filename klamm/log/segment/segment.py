@@ -283,11 +283,14 @@ class LogSegment(SegmentFile):
             raise CorruptIndex(f"the time index ends with timestamp {timestamp}, which offset {offset} does not have")
 
     def _has_timestamp(self, timestamp: int, offset: int) -> bool:
-        """Return whether `timestamp` is the max timestamp of the batch that contains `offset`."""
-        batch = self.find(offset, self.size)
+        """Return whether `timestamp` is the max timestamp of the batch that contains `offset`.
+
+        A batch whose write is pending cannot be read, so its index entry is trusted.
+        """
+        batch = self.find(offset, self.written_size)
         if batch is None:
-            return False
-        for _, header in self.headers(batch.position, self.size):
+            return self.has_pending_writes
+        for _, header in self.headers(batch.position, self.written_size):
             return header.max_timestamp == timestamp and header.base_offset <= offset
         return False
 
@@ -356,9 +359,11 @@ class LogSegment(SegmentFile):
     def rebuild_indexes(self) -> None:
         """Rebuild both indexes from the batch headers."""
         size = self.size
+        # The headers of pending batches cannot be read, so the max timestamp in memory must stay.
+        known_max = (self.max_timestamp, self.max_timestamp_offset) if self.has_pending_writes else None
         self.reset()
         previous = self.base_offset - 1
-        for _, header in self.headers(0, size):
+        for _, header in self.headers(0, self.written_size):
             last_offset = header.last_offset
             if previous < last_offset <= self.base_offset + _OFFSET_SPAN_MAX:
                 previous = last_offset
@@ -367,6 +372,8 @@ class LogSegment(SegmentFile):
                 # A damaged batch that was not truncated. Lookups reach it from the batch before.
                 self.size += header.size_bytes
         self.size = size
+        if known_max is not None:
+            self._max_timestamp, self.max_timestamp_offset = known_max
         self.time_index.maybe_append(self.max_timestamp, self.max_timestamp_offset)
 
     @property
@@ -388,7 +395,10 @@ class LogSegment(SegmentFile):
         return self._disk.modified_ms(self.path) or self.created_ms
 
     def end(self) -> tuple[int, int]:
-        """Return (next offset, end position) after the last whole batch, scanning from the last index entry."""
+        """Return (next offset, end position) after the last whole batch, scanning from the last index entry.
+
+        No write may be pending.
+        """
         index = self.offset_index
         if self._end is not None:
             scanned_size, offset, end = self._end
@@ -444,10 +454,10 @@ class LogSegment(SegmentFile):
         """Verify an offset index entry against the segment, and return its position.
 
         A wrong index would make reads return wrong bytes. If no batch that ends with `offset` starts at `position`, the
-        indexes are rebuilt and 0 is returned.
+        indexes are rebuilt and 0 is returned. The entry of a batch whose write is pending is trusted.
         """
-        if position == 0:
-            return 0
+        if position == 0 or self.written_size <= position < self.size:
+            return position
         span = self.peek(position, SPAN.size) if 0 < position < self.size else b""
         if len(span) == SPAN.size:
             base_offset, length, magic, delta = SPAN.unpack_from(span)

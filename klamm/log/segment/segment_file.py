@@ -115,6 +115,10 @@ class SegmentFile:
     def path(self) -> str:
         return self._stem + LOG_SUFFIX
 
+    @property
+    def has_pending_writes(self) -> bool:
+        return self.written_size < self.size
+
     def path_of(self, suffix: str) -> str:
         """Return the path of the segment's file with this suffix."""
         return self._stem + suffix
@@ -147,7 +151,7 @@ class SegmentFile:
         """
         if self._disk.is_memory:
             # A view of a file in memory copies all of it.
-            if not self.is_sealed or self.written_size < self.size:
+            if not self.is_sealed or self.has_pending_writes:
                 return self.peek(position, size)
         elif size < _MAP_FROM_BYTES or not OPENED.may_map:
             return self.peek(position, size)
