@@ -16,7 +16,7 @@ from typing import Any
 
 from klamm.control.dispatch import run_control
 from klamm.control.disruptions.advance import ClusterAges
-from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
+from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, Warned
 from klamm.launch.control_setup import start_observing
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.server.topic_listing import INTERNAL_TOPICS
@@ -123,6 +123,8 @@ class ControlledWorld(GroupWorld):
             return None
         self.cluster.note("control", name, "returns", result)
         self.history.counts[name] += 1
+        if isinstance(result, Warned):
+            result = result.result
         for what, count in result.items() if name in ("advance", "compact") else ():
             self.history.counts[f"{name}: {what}"] += count
         return result

@@ -13,7 +13,7 @@ import sys
 from collections import Counter
 
 from klamm.control.dispatch import run_control
-from klamm.control.errors import ControlError
+from klamm.control.errors import ControlError, Warned
 from klamm.control.seed import NewTopic, Seed
 from klamm.control.topic_data.seeding import create_seed
 from klamm.launch.control_setup import start_observing
@@ -169,9 +169,10 @@ class ResetWorld:
         self.cluster.note("control", name, arguments)
         self.history.counts[name] += 1
         try:
-            return await run_control(self.controlled, name, {"timeout": TIMEOUT_S, **arguments})
+            result = await run_control(self.controlled, name, {"timeout": TIMEOUT_S, **arguments})
         except ControlError as error:
             raise Violation(f"R3: {error}") from None
+        return result.result if isinstance(result, Warned) else result
 
     async def _await_progress(self):
         """Wait until each producer has a record acknowledged that it sends from now on."""

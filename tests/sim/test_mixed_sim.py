@@ -25,6 +25,8 @@ Seed 22 finds a follower that deletes share state before it has synced the snaps
 A new operation or choice changes what each seed does. `python -m tests.sim.nodes --workload mixed --only SEED...` then
 prints the operations that have never succeeded.
 """
+KEPT_SEEDS = (14000382, 14000460)
+"""The first has a replaced coordinator's refusal. In the second, an index was rebuilt without the pending batches."""
 OTHER_SEEDS = [seed for seed in range(80) if seed not in VARIED_SEEDS]
 MORE_SEEDS = pytest.mark.only_in_all("these are further seeds of the same simulation")
 
@@ -43,7 +45,7 @@ def test_every_api_and_control_has_an_operation():
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param(VARIED_SEEDS, id="varied"),
+        pytest.param(VARIED_SEEDS + KEPT_SEEDS, id="varied"),
         *(pytest.param(OTHER_SEEDS[part::3], id=f"others-{part}", marks=MORE_SEEDS) for part in range(3)),
     ],
 )

@@ -123,14 +123,22 @@ class Worker:
         world = self.world
         node_id = self.leader(partition)
         before = world.image_of(node_id).topics.partition(partition.topic_id, partition.index)
-        response = await self.ask(node_id, message, **options)
-        after = world.state(partition)
-        if before is None or after is None:
+
+        def is_current():
+            now = world.state(partition)
+            return before and now and now.leader == node_id and now.leader_epoch == before.leader_epoch
+
+        try:
+            response = await self.ask(node_id, message, **options)
+        except Refused as refusal:
+            if is_read and not is_current():  # like Kafka's, a replaced coordinator refuses from its old state
+                raise RetriableFailure(f"n{node_id} was not the current leader of {partition}: {refusal}") from None
+            raise
+        if before is None or world.state(partition) is None:
             raise RetriableFailure(f"n{node_id} may have meant another incarnation of {partition}")
-        is_current = after.leader == node_id and after.leader_epoch == before.leader_epoch
         # Like Kafka, a broker omits the groups and transactions in a failed directory from its listings.
         is_offline = message[0] in ("ListGroups", "ListTransactions") and world.cluster.machines[node_id].is_disk_failed
-        if is_read and (is_offline or not is_current):
+        if is_read and (is_offline or not is_current()):
             raise RetriableFailure(f"n{node_id} was not the current leader of {partition}")
         return response
 
