@@ -15,6 +15,8 @@ from klamm.kproto.records import Record, build_batch
 from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.partition import partition_metadata, timestamps
 from klamm.log.producers.producer_snapshot import encode
+from klamm.runtime.io_thread import InlineIo
+from tests.deferred_io import DeferredIo
 from tests.log.conftest import LogHarness
 
 SMALL = {"internal.segment.bytes": 2000, "index.interval.bytes": 300}
@@ -482,3 +484,23 @@ def test_a_new_log_tries_to_read_no_file(monkeypatch: pytest.MonkeyPatch) -> Non
     harness = LogHarness()
     monkeypatch.setattr(harness.disk, "read", pytest.fail)
     assert harness.open().log_end_offset == 0
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_a_torn_segment_below_the_log_start_does_not_cost_synced_records(harness, seed):
+    harness.disk = disk = FaultyDisk(seed)
+    harness.flusher = DeferredIo()  # the process is killed before it syncs anything
+    log = harness.open()
+    disk.fsync_directory("/")
+    for _ in range(2):
+        harness.append(log, harness.batch(size=3000))
+        log.roll()
+    disk.process_kill()
+
+    harness.flusher = InlineIo()
+    log = harness.open(log_start_offset=2)
+    harness.append(log)
+    log.flush()
+    disk.power_cut()
+
+    assert harness.open(log_start_offset=2).log_end_offset == 3

@@ -98,6 +98,8 @@ def open_log(
         loaded = _create(disk, directory, config, log_start_offset, now_ms, had_records=high_watermark > 0)
     segments = loaded.segments
     is_new = loaded.end_offset == segments[0].base_offset
+    if not is_clean:
+        _sync_deleted_records(disk, segments, recovery_point, loaded.start_offset)
     log = PartitionLog(
         log_dir,
         directory,
@@ -127,6 +129,18 @@ def open_log(
     for segment in segments:
         segment.close()  # most logs are idle, and a file is reopened when it is needed
     return log
+
+
+def _sync_deleted_records(disk: Disk, segments: list[LogSegment], recovery_point: int, start_offset: int) -> None:
+    """Sync the segments between the stored recovery point and the log start offset, which becomes the new one.
+
+    No flush will sync them. If a power cut tore one, the next recovery would remove all later segments.
+    """
+    syncs = SyncGroup(disk)
+    for segment, following in pairwise(segments):
+        if recovery_point < following.base_offset <= start_offset:
+            syncs.sync_path(segment.path)
+    syncs.finish()
 
 
 def sync_records(log: PartitionLog) -> None:
