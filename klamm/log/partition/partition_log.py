@@ -1138,6 +1138,8 @@ class PartitionLog:
                 self.jobs.retry(work, partial(self._flushed, work, written), error)
                 return
             error = failure
+        elif error is None and log_dir.failure is not None:
+            error = log_dir.storage_error()  # after a failed sync, the next one succeeds without the lost data
         flushing.is_running = False
         if error is None:
             flushing.synced_offset = max(flushing.synced_offset, written)
