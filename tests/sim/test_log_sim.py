@@ -53,9 +53,11 @@ def test_a_disk_that_keeps_the_names_of_open_files() -> None:
 
 
 def test_seeds_that_found_something() -> None:
-    seeds = tomllib.loads((Path(__file__).parent / "seeds.toml").read_text())["log"]
-    for seed in seeds:
+    seeds = tomllib.loads((Path(__file__).parent / "seeds.toml").read_text())
+    for seed in seeds["log"]:
         run_seed(seed)
+    for seed in seeds["mac"]:
+        run_seed(seed, is_mac=True)
 
 
 def test_everything_happens() -> None:

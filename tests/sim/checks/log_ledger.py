@@ -67,6 +67,10 @@ class Ledger:
     def end_offset(self) -> int:
         return self.entries[-1].next_offset if self.entries else 0
 
+    def records_end(self, end_offset: int) -> int:
+        """Where the records below `end_offset` end. Recovery may drop a gap that no record follows."""
+        return max((entry.next_offset for entry in self.entries if entry.next_offset <= end_offset), default=0)
+
     def add(self, data: bytes) -> None:
         batch = next(records.batches(data))
         if batch.base_offset < self.end_offset:

@@ -434,7 +434,7 @@ class World:
 
         def done(error: Exception | None) -> None:
             if error is None and self.counts["starts"] == life:
-                ledger.flushed(min(end, ledger.end_offset), cuts)
+                ledger.flushed(ledger.records_end(end), cuts)
                 self.counts["flushes"] += 1
 
         log.flush().then(done)
