@@ -7,6 +7,7 @@ offset of the oldest remaining snapshot.
 
 from __future__ import annotations
 
+import errno
 import logging
 from typing import TYPE_CHECKING
 
@@ -152,6 +153,8 @@ class MetadataSnapshots:
             self._is_writing = False
             if error is not None:
                 _logger.error("cannot write the metadata snapshot at offset %d: %s", image.offset, error)
+                if isinstance(error, OSError) and error.errno == errno.EIO:
+                    log.log_dir.fail(error)  # a failed sync of the directory may also have lost a segment's name
                 return
             self._covered_bytes = covered_bytes
             self._snapshot_bytes = sizes[0]

@@ -391,7 +391,7 @@ class LogCleaner:
         for segment in segments:
             if (writes := segment.index_writes()) is not None:
                 # A later write would hit the files of the cleaned segment.
-                log.jobs.submit(partial(sync_together, log.log_dir.disk, writes), _nothing)
+                log.jobs.submit_once(partial(sync_together, log.log_dir.disk, writes))
 
         running = weakref.proxy(cleaning)  # it holds the run, which holds `spend`
 

@@ -54,11 +54,15 @@ class SyncGroup:
     def sync_path(self, path: str) -> None:
         """Sync a file through a new descriptor, because the log may close its own at any time.
 
-        A segment that has been deleted needs no sync.
+        If the file has been deleted, its directory is synced instead. Otherwise a power cut could bring back a torn
+        segment, and recovery would remove the segments after it.
         """
         if (file := self._open(path)) is not None:
             with closing(file):
                 self.sync_file(file)
+        else:
+            with suppress(FileNotFoundError):
+                self.sync_directory(dirname(path))
 
     def sync_directory(self, path: str) -> None:
         if self._cache is None:

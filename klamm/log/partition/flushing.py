@@ -74,7 +74,7 @@ class FlushState:
         """The offset below which recovery can skip the log, because the records and the indexes of sealed segments are
         synced.
         """
-        return min(self.synced_offset, self._sealing[0]) if self._sealing else self.synced_offset
+        return min([self.synced_offset, *self._sealing])
 
     def request(self, end_offset: int, required_offset: int) -> Reply[None]:
         """Register a flush, and return a reply that resolves when all records below `end_offset` are synced.
@@ -133,9 +133,9 @@ class FlushState:
         """
         self._sealing.append(base_offset)
 
-    def sealed_segment_synced(self) -> None:
-        """Record that the indexes of the oldest sealed segment are written and synced."""
-        self._sealing.pop(0)
+    def sealed_segment_synced(self, base_offset: int) -> None:
+        """Record that the indexes of a sealed segment are written and synced."""
+        self._sealing.remove(base_offset)
 
     def segment_created(self, base_offset: int) -> None:
         """Record that a roll has created a segment. Its file name counts as unsynced until `name_synced` is called."""

@@ -82,6 +82,18 @@ class LogJobs:
 
         self.submit(work, _Retried(self, work, succeeded, is_needed).done)
 
+    def submit_once(self, work: Callable[[], object]) -> Reply[None]:
+        """Run `work` without retries. A disk failure takes the log directory offline before a later job can succeed."""
+        reply: Reply[None] = Reply()
+
+        def done(error: Exception | None) -> None:
+            if isinstance(error, OSError):
+                error = self._log_dir.fail_unless_deleted(error, self._directory)
+            reply.resolve(error)
+
+        self.submit(work, done)
+        return reply
+
     def may_retry(self, error: OSError) -> bool:
         """Return whether a job should be retried after `error`.
 

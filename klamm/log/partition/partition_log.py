@@ -757,7 +757,8 @@ class PartitionLog:
         if config.segment_jitter_ms:
             segment.roll_jitter_ms = log_dir.entropy.randrange(min(config.segment_jitter_ms, config.segment_ms))
         self.flushing.segment_sealed(sealed.base_offset)
-        self.jobs.submit_until_done(self._sealing_job(sealed, is_trimmed), self.flushing.sealed_segment_synced)
+        on_synced = partial(self.flushing.sealed_segment_synced, sealed.base_offset)
+        self.jobs.submit_until_done(self._sealing_job(sealed, is_trimmed), on_synced)
         self.segments.add(segment)
         self.active_segment = segment
         segment.configure(config)
@@ -826,7 +827,9 @@ class PartitionLog:
         following = self.segments.after(segment)
         if following is None:
             return self.next_offset
-        return following.base_offset if segment.has_pending_writes else segment.next_offset()
+        if segment.has_pending_writes:
+            return following.base_offset  # `next_offset` cannot read pending batches
+        return segment.next_offset()
 
     def ages_changed(self) -> None:
         """Update the active segment after tests have added artificial age to records, because that age counts towards

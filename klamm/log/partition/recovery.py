@@ -132,7 +132,7 @@ def open_log(
 
 
 def _sync_deleted_records(disk: Disk, segments: list[LogSegment], recovery_point: int, start_offset: int) -> None:
-    """Sync the segments between the stored recovery point and the log start offset, which becomes the new one.
+    """Sync the segments between the stored recovery point and the log start offset, the new recovery point.
 
     No flush will sync them. If a power cut tore one, the next recovery would remove all later segments.
     """

@@ -18,7 +18,6 @@ from klamm.log.producers.producer_replay import ProducerSnapshots, matches_batch
 from klamm.log.segment.indexes import CorruptIndex
 from klamm.log.segment.segment import LogSegment, ValidPart
 from klamm.log.segment.segment_file import SNAPSHOT_SUFFIX, file_stem
-from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -49,7 +48,8 @@ def write_resume_point(log: PartitionLog, is_served: Callable[[], bool]) -> Work
         write_indexes(syncs)
         syncs.write_atomic(path, producer_snapshot.encode(entries))
 
-    yield _submit(log, partial(sync_together, disk, write))
+    # A failed job is not retried, because the retry could run after a roll or truncation that has changed the files.
+    yield log.jobs.submit_once(partial(sync_together, disk, write))
     if not is_served():
         return
     yield log.flush()
@@ -61,14 +61,7 @@ def write_resume_point(log: PartitionLog, is_served: Callable[[], bool]) -> Work
     def remove_previous() -> None:
         ProducerSnapshots(disk, directory, disk.list_directory(directory), 0).remove_strays(base_offsets)
 
-    yield _submit(log, remove_previous)
-
-
-def _submit(log: PartitionLog, work: Callable[[], None]) -> Reply[None]:
-    # A failed job is not retried, because the retry could run after a roll or truncation that has changed the files.
-    done: Reply[None] = Reply()
-    log.jobs.submit(work, done.resolve)
-    return done
+    yield log.jobs.submit_once(remove_previous)
 
 
 def synced_part(segment: LogSegment, offset: int, epochs: LeaderEpochs | None) -> tuple[ValidPart, BatchHeader] | None:

@@ -232,6 +232,9 @@ class Truncation:
             else:
                 self.give_up(log_dir.storage_error())
             return
+        if log_dir.failure is not None:
+            self.give_up(log_dir.storage_error())
+            return
         self.cuts.pop(0)
         cut.close_segments()  # a copy may have replaced the file, which readers may have mapped again
         cut.finished(cut)

@@ -45,17 +45,14 @@ def recovery_point_ahead() -> AbstractContextManager[None]:
 def keep_a_torn_batch() -> Iterator[None]:
     """Recovery takes whatever has the length of a batch."""
 
-    header = segment_recovery.HEADER
+    def without_crc(*arguments: Any) -> Any:
+        return read_header(*arguments)._replace(crc=0)
 
-    class Believing:
-        """Headers whose CRC is always the one that is computed."""
-
-        @staticmethod
-        def unpack_from(data: Any, at: int = 0) -> tuple[Any, ...]:
-            fields = header.unpack_from(data, at)
-            return (*fields[:4], 0, *fields[5:])
-
-    with _patched(segment_recovery, "HEADER", Believing), _patched(segment_recovery, "_crc32c", lambda: lambda *_: 0):
+    read_header = segment_recovery.read_header
+    with (
+        _patched(segment_recovery, "read_header", without_crc),
+        _patched(segment_recovery, "_crc32c", lambda: lambda *_: 0),
+    ):
         yield
 
 

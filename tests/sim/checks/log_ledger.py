@@ -68,7 +68,7 @@ class Ledger:
         return self.entries[-1].next_offset if self.entries else 0
 
     def records_end(self, end_offset: int) -> int:
-        """Where the records below `end_offset` end. Recovery may drop a gap that no record follows."""
+        """Return the end of the last batch below `end_offset`. Recovery may drop a gap that no record follows."""
         return max((entry.next_offset for entry in self.entries if entry.next_offset <= end_offset), default=0)
 
     def add(self, data: bytes) -> None:
