@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 
 from klamm.runtime.io_thread import Done, InlineIo, Work
 
@@ -49,3 +49,17 @@ class DeferredIo:
 
     def close(self) -> None:
         self.run_all()
+
+
+class HalfwayIo(DeferredIo):
+    """Lets a test act between the end of a job and its report."""
+
+    def run_one(self, between: Callable[[], object] = lambda: None) -> None:
+        work, done = self._jobs.popleft()
+        error: BaseException | None = None
+        try:
+            work()
+        except OSError as caught:
+            error = caught
+        between()
+        done(error)

@@ -9,7 +9,7 @@ from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.runtime.io_thread import InlineIo
-from tests.deferred_io import DeferredIo
+from tests.deferred_io import DeferredIo, HalfwayIo
 
 
 @pytest.fixture
@@ -23,18 +23,18 @@ def log(harness):
 
 @pytest.mark.parametrize("seed", range(12))
 def test_a_segment_that_retention_deletes_before_its_sync_cannot_come_back_torn(harness, seed):
-    harness.disk, harness.writer, harness.flusher = FaultyDisk(seed), DeferredIo(), DeferredIo()
+    harness.disk, harness.writer, harness.flusher = FaultyDisk(seed), DeferredIo(), HalfwayIo()
     log = harness.open()
     harness.disk.fsync_directory("/")
     harness.append(log)
     harness.append(log, harness.batch(size=LARGE_WRITE_BYTES))
     log.roll()
     harness.append(log)
-    for _ in range(len(harness.flusher)):  # the roll's syncs, before the large write
-        harness.flusher.run_one()
-    harness.writer.run_all()
-    log.advance_high_watermark()
     flushed = log.flush()
+    for _ in range(len(harness.flusher) - 1):
+        harness.flusher.run_one()
+    harness.flusher.run_one(between=harness.writer.run_all)  # the roll's flush syncs before the large write
+    log.advance_high_watermark()
     log.configure(LogConfig({"retention.bytes": 1}))
     assert log.delete_old_segments(harness.clock.time_ms()) == 1
     harness.flusher.run_all()
@@ -75,3 +75,17 @@ def test_the_recovery_point_waits_for_a_retried_sealing_job(harness, log):
         harness.flusher.run_one()
     harness.flusher.run_all()
     assert log.recovery_point == 3
+
+
+def test_a_flush_keeps_the_epochs_of_records_that_are_not_cut_yet(harness, log):
+    harness.append(log, epoch=1)
+    log.flush()
+    harness.flusher.run_all()
+    log.truncate_to(2, wait=False)
+    flushed = log.flush()
+    segment = "/data/t-0/00000000000000000000.log"
+    while harness.disk.size(segment) > log.size_bytes:
+        assert b"1 2" in harness.disk.read("/data/t-0/leader-epoch-checkpoint")
+        harness.flusher.run_one()
+    harness.flusher.run_all()
+    flushed.result()

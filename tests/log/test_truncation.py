@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import os
 import threading
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -21,25 +20,11 @@ from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import validation
 from klamm.runtime.io_thread import LanesIo
-from tests.deferred_io import DeferredIo
+from tests.deferred_io import DeferredIo, HalfwayIo
 from tests.log.conftest import LogHarness
 from tests.log.follower_logs import fetched, offsets
 
 ID = bytes(range(16))
-
-
-class HalfwayIo(DeferredIo):
-    """Lets a test act between the end of a job and its report."""
-
-    def run_one(self, between: Callable[[], object] = lambda: None) -> None:
-        work, done = self._jobs.popleft()
-        error: BaseException | None = None
-        try:
-            work()
-        except OSError as caught:
-            error = caught
-        between()
-        done(error)
 
 
 @pytest.mark.parametrize("cut_to", [0, 2, 3, 5, 7])

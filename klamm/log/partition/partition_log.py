@@ -1068,6 +1068,7 @@ class PartitionLog:
             self.log_dir, self.directory, self.segments, removed, range(start_offset, end_offset), self._files_cut
         )
         cut.epochs, cut.reads_producers = self.epochs.unwritten(), reads_producers
+        cut.resume_flushes = self._start_flush
         if is_start_lower:
             cut.checkpoints.append(checkpoint.LOG_START_OFFSET)  # recovery deletes a log that ends below its start
         if is_start_lower or must_lower or self.config.is_compact:
@@ -1118,6 +1119,8 @@ class PartitionLog:
         if self.log_dir.failure is not None:
             flushing.resolve_waiters(self.log_dir.storage_error())
             return
+        if self.truncation.cuts:
+            return  # the leader epochs on disk must describe the records that are not cut yet
         if target <= flushing.synced_offset and flushing.waiters[0].end_offset > target:
             return  # nothing new is written yet; `_written` calls this again
         flushing.is_running = True
@@ -1125,9 +1128,7 @@ class PartitionLog:
         self.jobs.submit(work, partial(self._flushed, work, target))
 
     def _flush_job(self, target: int) -> Callable[[SyncGroup], None]:
-        # A pending truncation may overwrite the file with its older epochs, so keep the epochs marked dirty.
-        epochs = self.epochs.encode() if self.truncation.cuts else self.epochs.unwritten()
-        return self.flushing.job(self.segments, target, epochs)
+        return self.flushing.job(self.segments, target, self.epochs.unwritten())
 
     def _flushed(self, work: Callable[[], None], target: int, error: Exception | None) -> None:
         flushing, log_dir = self.flushing, self.log_dir

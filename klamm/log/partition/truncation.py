@@ -57,6 +57,8 @@ class FileCut:
         `finished` is called when the job ends.
         """
         self.finished = finished
+        self.resume_flushes: Callable[[], None] = lambda: None
+        """Called when the log has no pending truncation any more, even if this one was given up."""
         self.last = last = segments.last
         self.checkpoints: list[str] = []
         """The checkpoints to lower before the files are cut."""
@@ -242,6 +244,7 @@ class Truncation:
             self._start(self.cuts[0])
         else:
             self._resume_appends()
+            cut.resume_flushes()
 
     def settle(self) -> None:
         """Wait for this log's background jobs, and finish all pending truncations now.
@@ -316,5 +319,8 @@ class Truncation:
 
     def give_up(self, error: Exception) -> None:
         """Drop the pending truncations and fail the waiting appends, because the log was closed or its disk failed."""
+        cuts = self.cuts.copy()
         self.cuts.clear()
         self.refuse_appends(error)
+        for cut in cuts:
+            cut.resume_flushes()
