@@ -99,6 +99,7 @@ class FlushState:
             if segment.txn_index.is_dirty:
                 segment.txn_index.is_dirty = False
                 paths.append(segment.txn_index.path)
+                self.has_new_files = True  # its first entry has created the file
         # After a crash the indexes of the segment with the recovery point are rebuilt, so they are not written.
         indexes = [w for segment in segments if segment.is_sealed and (w := segment.index_writes()) is not None]
         has_new_files = self.has_new_files or bool(indexes)
