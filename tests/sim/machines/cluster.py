@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 from unittest import mock
 
 from klamm.kproto.errors import KafkaError
+from klamm.log.dirs.scan import has_records
 from klamm.log.disk.disk_faults import Operation
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
@@ -250,7 +251,7 @@ class Machine:
             self._is_disk_new = True
 
     def _names_only_last_copies(self, refusal: StorageError) -> bool:
-        """Whether a refused start names lost partitions, and no machine has a directory for any of them.
+        """Whether a refused start names lost partitions, and no machine has a record of any of them.
 
         This happens if a topic is created just as one broker loses a disk and the other replica's broker is killed.
         The ledgers still require every acknowledged record.
@@ -264,6 +265,7 @@ class Machine:
             for directory in machine.config.log_dirs
             if machine.disk.exists(directory)
             for name in machine.disk.list_directory(directory)
+            if machine.disk.is_directory(f"{directory}/{name}") and has_records(machine.disk, f"{directory}/{name}")
         }
         return present.isdisjoint(named[1].split(", "))
 
