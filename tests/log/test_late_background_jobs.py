@@ -89,3 +89,23 @@ def test_a_flush_keeps_the_epochs_of_records_that_are_not_cut_yet(harness, log):
         harness.flusher.run_one()
     harness.flusher.run_all()
     flushed.result()
+
+
+@pytest.mark.parametrize("is_flush_running", [False, True])
+@pytest.mark.parametrize("event", ["closed", "disk failure"])
+def test_a_flush_fails_if_its_truncation_is_given_up(harness, log, event, is_flush_running):
+    log.flush()
+    if not is_flush_running:
+        harness.flusher.run_all()
+    harness.append(log)
+    harness.append(log, epoch=1)
+    log.truncate_to(3, wait=False)
+    log.epochs.assign(7, log.next_offset)
+    flushed = log.flush()
+    if event == "closed":
+        log.close_files()
+    else:
+        log.log_dir.fail(OSError(errno.EIO, "a disk failure"))
+    harness.flusher.run_all()
+    assert flushed.error.code == errors.KAFKA_STORAGE_ERROR
+    assert b"7 3" not in harness.disk.read("/data/t-0/leader-epoch-checkpoint")

@@ -1119,6 +1119,9 @@ class PartitionLog:
         if self.log_dir.failure is not None:
             flushing.resolve_waiters(self.log_dir.storage_error())
             return
+        if self.truncation.failure is not None:
+            flushing.resolve_waiters(self.truncation.failure)
+            return
         if self.truncation.cuts:
             return  # the leader epochs on disk must describe the records that are not cut yet
         if target <= flushing.synced_offset and flushing.waiters[0].end_offset > target:

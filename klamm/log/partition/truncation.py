@@ -172,12 +172,14 @@ class FileCut:
 class Truncation:
     """The pending file truncations of one log, and the appends that wait for them."""
 
-    __slots__ = ("_directory", "_jobs", "_log_dir", "cuts", "waiting")
+    __slots__ = ("_directory", "_jobs", "_log_dir", "cuts", "failure", "waiting")
 
     def __init__(self, log_dir: LogDir, directory: str, jobs: LogJobs) -> None:
         self._log_dir, self._directory, self._jobs = log_dir, directory, jobs
         self.cuts: list[FileCut] = []
         """The pending truncations, oldest first."""
+        self.failure: Exception | None = None
+        """Why a truncation was given up. The files then differ from the log in memory, so no flush may start."""
         self.waiting: list[tuple[Callable[[], Reply[None] | None], Reply[None]]] = []
         """The (append function, reply) of each waiting append."""
 
@@ -319,6 +321,7 @@ class Truncation:
 
     def give_up(self, error: Exception) -> None:
         """Drop the pending truncations and fail the waiting appends, because the log was closed or its disk failed."""
+        self.failure = error
         cuts = self.cuts.copy()
         self.cuts.clear()
         self.refuse_appends(error)
