@@ -9,6 +9,7 @@ import pytest
 
 from klamm.kproto.records import CONTROL_ABORT, CONTROL_COMMIT, Record, build_batch, control_key
 from klamm.log.cleaner.plan import dirtiness, prepare_plan
+from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.partition.validation import COORDINATOR
 from klamm.log.segment.txn_index import TxnIndex
@@ -126,3 +127,17 @@ def test_a_read_does_not_go_through_the_transactions_before_it(harness: Any) -> 
     index = log.active_segment.txn_index
     assert [txn.first_offset for txn in index.collect(890, 893)[0]] == [888, 891]
     assert bytecodes(lambda: index.collect(890, 893)) == bytecodes(lambda: index.collect(2, 5))
+
+
+def test_only_the_first_abort_of_a_segment_makes_a_flush_sync_directories(harness):
+    harness.disk = FaultyDisk()
+    log = harness.open()
+    directory_syncs = []
+    for producer_id in (7, 8, 9):
+        write(harness, log, producer_id, 0)
+        log.flush()
+        harness.disk.counts.clear()
+        end(harness, log, producer_id, CONTROL_ABORT)
+        log.flush()
+        directory_syncs.append(harness.disk.counts["fsync_directory"])
+    assert directory_syncs == [2, 0, 0]

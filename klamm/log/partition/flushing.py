@@ -96,10 +96,12 @@ class FlushState:
         segments = [s for s in all_segments.from_offset(self.synced_offset) if s.base_offset <= target]
         paths = [segment.path for segment in segments]
         for segment in segments:
-            if segment.txn_index.is_dirty:
-                segment.txn_index.is_dirty = False
-                paths.append(segment.txn_index.path)
-                self.has_new_files = True  # its first entry has created the file
+            txn_index = segment.txn_index
+            if txn_index.is_dirty:
+                paths.append(txn_index.path)
+                if not txn_index.is_name_synced:
+                    self.has_new_files = True
+                txn_index.is_dirty, txn_index.is_name_synced = False, True
         # After a crash the indexes of the segment with the recovery point are rebuilt, so they are not written.
         indexes = [w for segment in segments if segment.is_sealed and (w := segment.index_writes()) is not None]
         has_new_files = self.has_new_files or bool(indexes)

@@ -50,7 +50,7 @@ class TxnIndex:
     New entries are written to the file immediately, because they are rare.
     """
 
-    __slots__ = ("_disk", "_entries", "_path", "is_dirty")
+    __slots__ = ("_disk", "_entries", "_path", "is_dirty", "is_name_synced")
 
     def __init__(self, disk: Disk, path: str) -> None:
         self._disk = disk
@@ -58,6 +58,8 @@ class TxnIndex:
         self._entries: list[AbortedTxn] | None = None
         self.is_dirty = False
         """Whether the file has unsynced entries. The code that syncs the file resets this."""
+        self.is_name_synced = False
+        """Whether a flush has synced the directory since the file was created. That flush sets this."""
 
     @property
     def entries(self) -> list[AbortedTxn]:
@@ -154,3 +156,4 @@ class TxnIndex:
             self._disk.write_atomic(self._path, encode(entries))
         elif self.exists() and self._disk.size(self._path):
             self._disk.remove(self._path)
+            self.is_name_synced = False
