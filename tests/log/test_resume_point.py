@@ -208,3 +208,13 @@ def test_a_resume_point_still_counts_after_its_records_are_deleted(later_writes:
 
     work(15)  # for the imports
     assert work(305) < 2 * work(35)
+
+
+def test_a_failed_sync_of_a_resume_point_takes_the_directory_offline():
+    harness = LogHarness()
+    harness.disk = FaultyDisk()
+    dirs, log = start(harness)
+    harness.append(log)
+    harness.disk.fail("fsync")
+    save(dirs, log)
+    assert log.log_dir.failure is not None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable
 from typing import Any
 
@@ -224,6 +225,17 @@ async def test_the_node_continues_after_a_failed_snapshot(harness: Any, caplog: 
     running.node.snapshots.write(running.image)
     assert "No space left" in caplog.text
     assert (await running.create(harness.topic("a"))).topics[0].error_code == 0
+
+
+async def test_an_io_error_in_a_snapshot_takes_the_directory_offline(harness, caplog):
+    running = await harness.start(settings=settings(NEVER))
+
+    def broken(path, data):
+        raise OSError(errno.EIO, "Input/output error")
+
+    harness.disk.write_atomic = broken
+    running.node.snapshots.write(running.image)
+    assert "log directory /data is offline" in caplog.text
 
 
 async def test_unfinished_snapshots_are_removed(harness: Any) -> None:
