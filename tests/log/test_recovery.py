@@ -504,3 +504,23 @@ def test_a_torn_segment_below_the_log_start_does_not_cost_synced_records(harness
     disk.power_cut()
 
     assert harness.open(log_start_offset=2).log_end_offset == 3
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_segments_stay_removed_if_a_killed_truncation_has_removed_them_all(harness, seed):
+    harness.disk = disk = FaultyDisk(seed)
+    log = harness.open()
+    disk.fsync_directory("/")
+    harness.append(log, harness.batch(5))
+    log.roll()
+    harness.append(log)
+    log.flush()
+    for name in disk.list_directory(log.directory):
+        if name.startswith("0"):
+            disk.rename(f"{log.directory}/{name}", f"{log.directory}/{name}.deleted")
+    disk.process_kill()
+
+    harness.append(harness.open())
+    disk.power_cut()
+
+    assert not disk.exists(log.active_segment.path)

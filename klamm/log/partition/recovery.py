@@ -218,7 +218,7 @@ def _load(
     snapshots = ProducerSnapshots(disk, directory, names, forget_before_ms)
     producers = ProducerState()
     unread = len(segments) if is_clean else _first_to_read(segments, recovery_point)
-    is_read = was_unclean = unread < len(segments)
+    is_read = unread < len(segments)
     epochs = _read_epochs(disk, directory, segments[:unread])
     _check_indexes(segments[:unread], names, snapshots, log_start_offset)
     end_offset, gap_offset = -1, None
@@ -252,7 +252,7 @@ def _load(
     else:
         load_producers(producers, segments, snapshots, start_offset, end_offset, keep_at=bases[-2:])
     snapshots.remove_strays(set(bases))
-    if was_unclean:
+    if not is_clean:
         # The last process may have died in a truncation. Its removed segments must not reappear after new records.
         disk.fsync_directory(directory)
     snapshot_offset = snapshots.newest(start_offset)
