@@ -25,8 +25,12 @@ Seed 22 finds a follower that deletes share state before it has synced the snaps
 A new operation or choice changes what each seed does. `python -m tests.sim.nodes --workload mixed --only SEED...` then
 prints the operations that have never succeeded.
 """
-KEPT_SEEDS = (14000382, 14000460)
-"""The first has a replaced coordinator's refusal. In the second, an index was rebuilt without the pending batches."""
+KEPT_SEEDS = (
+    14000382,  # a replaced coordinator refuses a request
+    14000460,  # an index is rebuilt while batches are pending
+    71000241,  # a fault moves a leader during a restore
+    71000289,  # the record of a group's empty generation cannot be written
+)
 OTHER_SEEDS = [seed for seed in range(80) if seed not in VARIED_SEEDS]
 MORE_SEEDS = pytest.mark.only_in_all("these are further seeds of the same simulation")
 

@@ -12,6 +12,7 @@ from klamm.coordinators.runtime.coordinator_log import read_batches
 from klamm.coordinators.runtime.coordinator_record import EndTransaction
 from klamm.coordinators.runtime.loading import load
 from klamm.coordinators.shares.share_shard import ShareShard
+from klamm.kproto.formats.group_records import GroupMetadataKey
 from klamm.log.disk.log_dir import LogDir
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.disk.unsynced import FileNode
@@ -72,7 +73,7 @@ class ReplayChecker:
                     producers = producer_states(log, recovered, may_have_expired=may_have_expired)
                     self._compare("producer state", name, *producers)
                 if key in shards:
-                    self._check_shard(name, *shards[key], recovered)
+                    self._check_shard(name, *shards[key], recovered, self._world.storage.refused_batches.get(log, ()))
 
     def _is_due(self, machine, log):
         if machine.is_lost(log) or log.has_pending_writes or log.truncation.cuts:
@@ -111,12 +112,13 @@ class ReplayChecker:
 
     # -- the coordinators --
 
-    def _check_shard(self, name, runtime, shard, log):
+    def _check_shard(self, name, runtime, shard, log, refused_batches):
+        unstored = _groups_in(refused_batches, runtime._settings.record_types)
         partition = LocalCoordinatorPartition(SimpleNamespace(log=log), None)
         kind = type(shard).__name__
         loaded = runtime._new_shard(log.partition, partition)
         run_to_completion(load(loaded, partition, runtime._settings))
-        self._compare(f"a {kind}", name, *_shard_states(shard, loaded))
+        self._compare(f"a {kind}", name, *_shard_states(shard, loaded, unstored))
 
         entries = _entries(partition, runtime._settings.record_types)
         if isinstance(shard, ShareShard):
@@ -128,7 +130,7 @@ class ReplayChecker:
         for offset, entry in kept.items():
             cleaned.begin_batch(offset, offset + 1)
             cleaned.apply(entry)
-        self._compare(f"a cleaned {kind}", name, *_shard_states(shard, cleaned))
+        self._compare(f"a cleaned {kind}", name, *_shard_states(shard, cleaned, unstored))
 
 
 def _active_shards(machine):
@@ -149,9 +151,16 @@ def _active_shards(machine):
     }
 
 
-def _shard_states(live, replayed):
+def _groups_in(batches, record_types):
+    """Return the ids of the classic groups whose records are in these batches."""
+    entries = [entry for data in batches for batch in read_batches(data, 0, record_types) for entry in batch.entries]
+    records = [entry for entry in entries if not isinstance(entry, EndTransaction)]
+    return {record.key.group for record in records if isinstance(record.key, GroupMetadataKey)}
+
+
+def _shard_states(live, replayed, unstored_groups):
     if isinstance(live, GroupShard):
-        return group_states(live, replayed)
+        return group_states(live, replayed, unstored_groups)
     return plain(live), plain(replayed)
 
 

@@ -1,12 +1,15 @@
 """Checks what clients cannot see of the brokers' storage."""
 
 import logging
+from collections import defaultdict
 from contextlib import contextmanager
 from unittest import mock
 
 from klamm.coordinators.shares import SHARE_STATE_TOPIC
+from klamm.kproto.errors import KafkaError
 from klamm.log.partition import swap
 from klamm.log.partition.partition_log import PartitionLog
+from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
 from tests.sim.mixed.operations.table import all_partitions
 
 _DAMAGE_LOGGERS = ("klamm.log.partition", "klamm.log.segment", "klamm.log.producers", "klamm.log.cleaner")
@@ -22,6 +25,8 @@ class StorageChecker(logging.Handler):
         """How often a compacted segment has replaced others."""
         self.compacted_below = {}
         """The offset below which compaction may have rewritten a log, by node id, topic id and partition."""
+        self.refused_batches = defaultdict(list)
+        """The batches that a coordinator could not append, by log."""
         self._sealing = set()
         """The node id and path of each rolled segment whose indexes are not written yet, so a kill can lose them."""
 
@@ -72,6 +77,15 @@ class StorageChecker(logging.Handler):
                 self._world.cluster.fail(f"{log.directory} deletes share state before its snapshots are synced")
             usual_increment(log, offset)
 
+        usual_append = LocalCoordinatorPartition.append
+
+        def append(partition, batch):
+            try:
+                return usual_append(partition, batch)
+            except KafkaError:
+                self.refused_batches[partition._partition.log].append(bytes(batch))
+                raise
+
         logger = logging.getLogger("klamm")
         usual_level = logger.level
         logger.setLevel(min(logger.getEffectiveLevel(), logging.WARNING))
@@ -81,6 +95,7 @@ class StorageChecker(logging.Handler):
                 mock.patch.object(swap, "swap_in", swap_in),
                 mock.patch.object(PartitionLog, "_sealing_job", sealing_job),
                 mock.patch.object(PartitionLog, "increment_log_start_offset", increment_log_start_offset),
+                mock.patch.object(LocalCoordinatorPartition, "append", append),
             ):
                 yield
         finally:

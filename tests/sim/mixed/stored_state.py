@@ -139,19 +139,21 @@ def difference(live, replayed, path=""):
     return f"{path} is {live!r:.300} in the live state, but {replayed!r:.300} after a replay"
 
 
-def group_states(live, replayed):
-    """Return the comparable states of two group shards."""
+def group_states(live, replayed, unstored_groups):
+    """Return the comparable states of two group shards. The log has refused a record of each of `unstored_groups`."""
     states = plain(live), plain(replayed)
     for group_id, group in live.groups.items():
         if not isinstance(group, ClassicGroup):
             continue
         # A classic group stores a generation when it has its assignment, and nothing of the rebalance before that.
         is_rebalancing = group.state not in (EMPTY, STABLE)
+        # As in Kafka, a group that has lost its last member is empty even if its record cannot be written.
+        is_empty_only_in_memory = group.state is EMPTY and group_id in unstored_groups
         # A group that only commits offsets has no record: its first offset creates it, at the time of the replay.
         has_no_record = group.generation_id == 0
         has_offsets = group_id in live.offset_table.groups()
         for state in states:
-            if is_rebalancing or (has_no_record and not has_offsets):
+            if is_rebalancing or is_empty_only_in_memory or (has_no_record and not has_offsets):
                 state["groups"].pop(group_id, None)
             elif has_no_record and group_id in state["groups"]:
                 state["groups"][group_id].pop("state_timestamp_ms", None)

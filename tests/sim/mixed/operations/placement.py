@@ -11,7 +11,7 @@ def movable_partitions(world):
     return all_partitions(world) if len(world.cluster.brokers) > 1 else []
 
 
-def _replicas_key(partition):
+def replicas_key(partition):
     return "replicas", partition.topic, partition.index
 
 
@@ -26,7 +26,7 @@ async def reassign(worker, partition):
     world = worker.world
     replicas = worker.draw.sample(brokers(world), worker.draw.choice(world.choices.replication_factors))
     worker.note("assigns", partition, "to", replicas)
-    with worker.model.writing({_replicas_key(partition): (partition.topic_id, replicas)}):
+    with worker.model.writing({replicas_key(partition): (partition.topic_id, replicas)}):
         await alter_reassignment(worker, partition, replicas)
 
 
@@ -37,7 +37,7 @@ def reassigned_partitions(world):
 
 @operation("AlterPartitionReassignments", on=reassigned_partitions)
 async def cancel_reassignment(worker, partition):
-    with worker.model.writing({_replicas_key(partition): ANY}):
+    with worker.model.writing({replicas_key(partition): ANY}):
         await alter_reassignment(worker, partition, None)
 
 
@@ -49,7 +49,7 @@ async def list_reassignments(worker, _):
     began = worker.model.tick()
     for partition in all_partitions(worker.world):
         state = worker.world.state(partition)
-        key = _replicas_key(partition)
+        key = replicas_key(partition)
         wanted = worker.model.register(key).values(began)
         is_predictable = all(isinstance(each, tuple) and each[0] == partition.topic_id for each in wanted)
         if is_predictable and worker.world.is_calm:
@@ -67,7 +67,7 @@ async def elect_preferred_leader(worker, partition):
 async def move_leader(worker, partition, to=None):
     to = to or worker.any_broker()
     worker.note("moves the leader of", partition, "to", to)
-    with worker.model.writing({_replicas_key(partition): ANY}):
+    with worker.model.writing({replicas_key(partition): ANY}):
         await worker.control("move", topic=partition.topic, partition=partition.index, to=to)
 
 
@@ -110,5 +110,5 @@ async def describe_log_dirs(worker, node_id):
         key = "directory", node_id, partition.topic, partition.index
         wanted = worker.model.register(key).values(began)
         is_predictable = all(each is not None and each[0] == partition.topic_id for each in wanted)
-        if is_predictable and not worker.model.may_have_changed(_replicas_key(partition), since=0):
+        if is_predictable and not worker.model.may_have_changed(replicas_key(partition), since=0):
             worker.model.check(key, (partition.topic_id, dict(found)[partition[:2]]), began)

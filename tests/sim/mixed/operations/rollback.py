@@ -3,7 +3,8 @@
 from copy import deepcopy
 
 from tests.sim.mixed.model.register import ANY
-from tests.sim.mixed.operations.table import operation
+from tests.sim.mixed.operations.placement import replicas_key
+from tests.sim.mixed.operations.table import all_partitions, operation
 from tests.sim.mixed.operations.transactions import abort_all
 
 _RESET = ("topic", "offset", "share offset", "members", "security", "lowered feature")
@@ -32,7 +33,13 @@ async def restore(worker, snapshot_id):
         await abort_all(worker)
         await worker.control("restore", id=snapshot_id, timeout=30)
 
+    began = world.model.tick()
     await world.insist(worker, attempt)
+    # Faults move leaders at any time, also after the restore has restarted the brokers.
+    keys = map(replicas_key, all_partitions(world))
+    moved = [key for key in keys if world.model.may_have_changed(key, since=began)]
     world.begin_with(deepcopy(world.snapshots[snapshot_id]))
+    with world.model.writing(dict.fromkeys(moved, ANY)):
+        pass
     with world.model.writing({("transactional id", ...): ANY}):
         pass  # a restore keeps the newer producer epochs, so that connected producers can continue
