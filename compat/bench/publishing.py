@@ -10,7 +10,7 @@ from typing import Any, Final, TypedDict
 from compat.bench import goals, report
 from compat.bench.brokers import is_before
 from compat.bench.report import Samples
-from compat.bench.spread import NOISE_MAX, is_noisy, noise, trimmed_mean
+from compat.bench.spread import NOISE_MAX, is_clearly_higher, is_noisy, noise
 
 Result = Mapping[str, Any]
 """What `python -m compat.bench --json` writes, or the part of it that benchmarks.json keeps."""
@@ -60,7 +60,7 @@ def refusal(result: Result) -> str | None:
     if failed := [what for what in result["failed"] if "before" not in what]:
         return f"these benchmarks have failed: {', '.join(failed)}"
     plain, tls = (without_doubts(result).get(key, {}).get("kafka") for key in ("tiny_per_s", "tls_tiny_per_s"))
-    if plain and tls and trimmed_mean(tls) > trimmed_mean(plain):
+    if plain and tls and is_clearly_higher(tls, plain):
         return "Kafka was faster with TLS than without, so it was cold or the machine's speed has changed"
     return None
 

@@ -61,3 +61,9 @@ def standard_error(values: Sequence[float]) -> float:
     if len(values) < 2 or not any(values):
         return 0.0
     return statistics.stdev(values) / statistics.fmean(values) / math.sqrt(len(values))
+
+
+def is_clearly_higher(values: Sequence[float], others: Sequence[float]) -> bool:
+    """Return whether the mean of `values` exceeds that of `others` by more than two standard errors."""
+    margin = 2 * math.hypot(standard_error(values), standard_error(others))
+    return trimmed_mean(values) > (1 + margin) * trimmed_mean(others)

@@ -138,7 +138,7 @@ def test_one_slow_round_does_not_make_a_reference_noisy() -> None:
         ({"rounds": 2}, "fewer than 3 rounds"),
         ({"native_modules": {"klamm": []}}, "without its native code"),
         ({"failed": {"tiny pure": "gone"}}, "have failed: tiny pure"),
-        ({"samples": SAMPLES | {"tls_tiny_per_s": {"kafka": [21.0]}}}, "faster with TLS than without"),
+        ({"samples": SAMPLES | {"tls_tiny_per_s": {"kafka": [30.0]}}}, "faster with TLS than without"),
     ],
 )
 def test_a_doubtful_run_is_not_stored(
@@ -156,13 +156,20 @@ def test_a_doubtful_run_is_not_stored(
     assert reason in disagreement
 
 
+@pytest.mark.parametrize(("gain_with_tls", "is_refused"), [(-10, False), (1, False), (10, True)])
+def test_kafka_is_faster_with_tls_only_if_the_rounds_show_it(gain_with_tls: int, is_refused: bool) -> None:
+    plain = [92, 100, 108] * 4
+    samples = {"tiny_per_s": {"kafka": plain}, "tls_tiny_per_s": {"kafka": [rate + gain_with_tls for rate in plain]}}
+    assert (publishing.refusal(RUN | {"samples": samples}) is not None) == is_refused
+
+
 def test_a_run_for_the_page_ends_with_the_reason_why_it_cannot_be_published() -> None:
     assert list(lines(RUN | {"rounds": 2}))[-1] == "The run cannot be published, because it has fewer than 3 rounds."
     assert "cannot be published" not in "".join([*lines(RUN), *lines(RUN | {"is_published_set": False})])
 
 
 def test_a_cold_row_does_not_cost_the_whole_run() -> None:
-    run = RUN | {"samples": SAMPLES | {"tls_tiny_per_s": {"kafka": [21.0]}}, "cold": {"tiny_per_s": "was compiling"}}
+    run = RUN | {"samples": SAMPLES | {"tls_tiny_per_s": {"kafka": [30.0]}}, "cold": {"tiny_per_s": "was compiling"}}
     assert publishing.refusal(run) is None
 
 
