@@ -45,21 +45,21 @@ _RECORD_PATH: Final = """\
 ## Compaction, controls and commands
 
 `python -m compat.bench.record_path` measured the CPU time of work that handles each record or partition, on an idle
-machine with 2 cores. It ran klamm 0.5.0 with its C extension. A ratio above 1 means that klamm needs more CPU time than
+machine with 2 cores. It ran klamm 0.6.0 with its C extension. A ratio above 1 means that klamm needs more CPU time than
 the peer.
 
 | Work | Peer | klamm | The peer | Ratio |
 | --- | --- | ---: | ---: | ---: |
-| compaction of 1,000,000 records | Kafka | 1.83 s | 2.30 s | 0.80 |
-| compaction of 400,000 records with zstd | Kafka | 1.04 s | 1.10 s | 0.94 |
-| librdkafka follows 1,000 mostly idle partitions | Kafka | 1.77 s | 2.02 s | 0.88 |
-| `cluster.produce`, 100,000 records | confluent-kafka | 2.72 s | 1.54 s | 1.77 |
-| `cluster.records`, 100,000 records | confluent-kafka | 0.46 s | 0.36 s | 1.29 |
-| `cluster.records(where=...)`, 100,000 records | confluent-kafka | 0.88 s | 0.85 s | 1.03 |
-| `consume`, 200,000 records | kcat | 1.19 s | 0.52 s | 2.26 |
-| filter by a word, 200,000 records | kcat | 0.98 s | 0.56 s | 1.77 |
-| filter by a field, 200,000 records | kcat | 2.06 s | 1.44 s | 1.43 |
-| `copy`, 200,000 records | kcat | 2.49 s | 0.77 s | 3.25 |
+| compaction of 1,000,000 records | Kafka | 0.40 s | 0.72 s | 0.55 |
+| compaction of 400,000 records with zstd | Kafka | 0.25 s | 0.38 s | 0.65 |
+| librdkafka follows 1,000 mostly idle partitions | Kafka | 0.24 s | 0.36 s | 0.66 |
+| `cluster.produce`, 100,000 records | confluent-kafka | 0.65 s | 0.29 s | 2.21 |
+| `cluster.records`, 100,000 records | confluent-kafka | 0.10 s | 0.08 s | 1.27 |
+| `cluster.records(where=...)`, 100,000 records | confluent-kafka | 0.21 s | 0.25 s | 0.83 |
+| `consume`, 200,000 records | kcat | 0.19 s | 0.16 s | 1.22 |
+| filter by a word, 200,000 records | kcat | 0.18 s | 0.15 s | 1.19 |
+| filter by a field, 200,000 records | kcat | 0.56 s | 0.46 s | 1.23 |
+| `copy`, 200,000 records | kcat | 0.48 s | 0.24 s | 2.04 |
 
 Each record has a key and about 100 bytes of JSON. A figure is the median of three alternating rounds, after a warm-up
 round. Kafka gets two more warm-up rounds, and its JIT compiler is not counted.
