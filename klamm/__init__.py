@@ -3,4 +3,4 @@
 ARCHITECTURE.md has a map of the packages. For tests, begin with `klamm.testing`.
 """
 
-__version__ = "0.6.0"
+__version__ = "0.7.0"

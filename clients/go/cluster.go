@@ -24,7 +24,7 @@ import (
 )
 
 // Version is the release of klamm that this package belongs to.
-const Version = "0.6.0"
+const Version = "0.7.0"
 
 const (
 	startTimeout = 2 * time.Minute

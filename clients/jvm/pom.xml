@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>dev.klamm</groupId>
   <artifactId>klamm-parent</artifactId>
-  <version>0.6.0</version>
+  <version>0.7.0</version>
   <packaging>pom</packaging>
   <name>klamm for the JVM</name>
   <description>A Kafka-compatible cluster for tests, without Python or Docker</description>

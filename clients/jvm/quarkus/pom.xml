@@ -4,7 +4,7 @@
   <parent>
     <groupId>dev.klamm</groupId>
     <artifactId>klamm-parent</artifactId>
-    <version>0.6.0</version>
+    <version>0.7.0</version>
   </parent>
   <artifactId>klamm-quarkus</artifactId>
   <name>klamm for Quarkus</name>
