@@ -37,7 +37,6 @@ from compat.kit.findings.sentences import one_line
 from compat.kit.report import Options, Report, SuiteRow
 from compat.kit.workload import results as workload
 from compat.kit.workload.checks import CHECKS
-from klamm.cli import keep_abbreviations
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.release import KAFKA_VERSION
 from klamm.system.command_lines import join_command
@@ -105,9 +104,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--sasl", choices=MECHANISMS, help="authenticate with this mechanism")
     add("--user", default="", help="the SASL user name")
     add("--password-file", type=Path, metavar="FILE", help="a file with the SASL password")
-    keep_abbreviations(parser, "--bootstrap", "--b")
-    keep_abbreviations(parser, "--json", "--j")
-    keep_abbreviations(parser, "--resume", "--re", "--res")
 
 
 def run(options: argparse.Namespace) -> int:

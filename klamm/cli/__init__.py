@@ -14,14 +14,3 @@ class StoreLast(argparse.Action):
         if earlier := getattr(args, self.dest):
             print(f"klamm: only the last {option} counts, so {earlier!r} is ignored", file=sys.stderr)
         setattr(args, self.dest, values)
-
-
-def keep_abbreviations(parser: argparse.ArgumentParser, option: str, *abbreviations: str) -> None:
-    """Keep abbreviations of `option` working that a release accepted, and that a newer option makes ambiguous.
-
-    For example, `--s` meant `--socket` before there was `--skip-others`. The help does not show them.
-    """
-    # argparse has no public way to add a hidden name to an option.
-    actions = parser._option_string_actions
-    for abbreviation in abbreviations:
-        actions[abbreviation] = actions[option]

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from klamm.cli import StoreLast, keep_abbreviations
+from klamm.cli import StoreLast
 from klamm.cli.connecting import report
 from klamm.explore.options import APPLICATION, VARIABLES, ExploreError, Options
 from klamm.system.command_lines import join_command
@@ -43,10 +43,6 @@ _REPEATED: Final = (
 )  # fmt: skip
 """The options with one value that a replay needs too."""
 _LISTS: Final = ("service", "dependency", "env", "override", "ignore", "totals", "events", "fail_on")
-_ABBREVIATIONS: Final = {
-    "--seed": ["--se"], "--start-timeout": ["--st"], "--check": ["--c"], "--before": ["--b"], "--ignore": ["--i"],
-    "--override": ["--o"], "--engine": ["--en"], "--quiet": ["--q", "--qu", "--qui"],
-}  # fmt: skip
 _INTERRUPTED: Final = 130
 
 
@@ -107,8 +103,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--budget", metavar="DURATION", help="go on with faults at later requests until this much time has passed")
     for name, text in _TIMES.items():
         add(_option(name), metavar="DURATION", help=f"{text} (default: {defaults[f'{name}_s']:g} s)")
-    for option, abbreviations in _ABBREVIATIONS.items():
-        keep_abbreviations(parser, option, *abbreviations)
     parser.add_argument("words", nargs="*", metavar="COMMAND", help="the application's command, after --")
 
 

@@ -11,7 +11,7 @@ import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli import StoreLast, keep_abbreviations
+from klamm.cli import StoreLast
 from klamm.launch.logs import configure
 from klamm.launch.node import NodeInProcess
 from klamm.launch.plan import plan_cluster
@@ -119,11 +119,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     _add_test_arguments(parser)
     _add_service_arguments(parser)
     _add_process_arguments(parser)
-    keep_abbreviations(parser, "--api-versions", "--a")
-    keep_abbreviations(parser, "--controllers", "--cont", "--contr", "--contro")
-    keep_abbreviations(parser, "--http", "--ht", "--htt")
-    keep_abbreviations(parser, "--memory", "--m", "--me")
-    keep_abbreviations(parser, "--restart", "--res")
 
 
 def _add_service_arguments(parser: argparse.ArgumentParser) -> None:

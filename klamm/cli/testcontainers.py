@@ -13,7 +13,6 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from klamm.cli import keep_abbreviations
 from klamm.kproto.request import LOOPBACK
 from klamm.server.config.broker_config import parse_overrides
 from klamm.server.config.sources.profiles import PROFILES
@@ -95,7 +94,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=_docker_host,
         help="the container engine for other images, or none\n(default: DOCKER_HOST, or Docker's usual socket)",
     )
-    keep_abbreviations(parser, "--socket", "--s")
 
 
 def _image(text: str) -> tuple[str, str]:

@@ -151,15 +151,6 @@ def test_a_command_is_needed(capsys):
     assert "give the application's command after --" in capsys.readouterr().err
 
 
-def test_the_abbreviations_of_earlier_releases_work():
-    Path("seed.toml").write_text('[[topics]]\nname = "orders"\n')
-    values = ["seed.toml", "9", "check", "clear", "ticks", "num.partitions=3", "kafka", "7"]
-    short = ["--se", "--st", "--c", "--b", "--i", "--o", "--en", "--qui"]
-    long = ["--seed", "--start-timeout", "--check", "--before", "--ignore", "--override", "--engine", "--quiet"]
-    first, second = (options_of(*map("{}={}".format, names, values), "--", "app") for names in (short, long))
-    assert first == second and first.start_timeout_s == 9
-
-
 def test_a_repeatable_option_beside_a_file_changes_no_other_option():
     Path("explore.toml").write_text('command = "true"')
     options = options_of("--config", "explore.toml", "--ignore", "ticks", "--fail-on", "blocked")

@@ -12,7 +12,6 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli import keep_abbreviations
 from klamm.cli.commands.consume_notices import Notices, UnknownSchemaIds
 from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_schemas, selection_of
 from klamm.cli.commands.parts import (
@@ -115,8 +114,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "-f", "--format", type=_format,
         help="%%t topic, %%p partition, %%o offset, %%T timestamp, %%k key, %%v value, %%h headers, \\n, \\t",
     )  # fmt: skip
-    keep_abbreviations(parser, "--key-separator", "--k", "--ke", "--key", "--key-")
-    keep_abbreviations(parser, "--partition", "--p")
 
 
 def _format(text: str) -> list[bytes]:

@@ -6,7 +6,6 @@ import argparse
 import json
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli import keep_abbreviations
 from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_schemas, selection_of
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
@@ -80,7 +79,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--keep-timestamps", action="store_true", help="keep the timestamps, although retention may then delete sooner")
     add("-z", "--compression", choices=NAMES, default="none", help="the codec (default: none)")
     add("--dry-run", action="store_true", help="show what would be sent")
-    keep_abbreviations(parser, "--keep-timestamps", "--k", "--ke")
 
 
 def _source_offsets(text: str) -> dict[int, NumberSet]:

@@ -14,7 +14,6 @@ from contextlib import closing, suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli import keep_abbreviations
 from klamm.cli.commands.input_warnings import InputWarnings, ReversedExport
 from klamm.cli.commands.json_documents import split_documents
 from klamm.cli.commands.parts import (
@@ -104,8 +103,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         choices=PARTITIONERS,
         help=f"{PARTITIONER_HELP}\n(default: a JSON line's partition, or else java)",
     )
-    abbreviations = ["--partition"[:length] for length in range(len("--p"), len("--partition"))]
-    keep_abbreviations(parser, "--partition", *abbreviations)
     parser.add_argument(
         "--lines", type=_line_numbers, default=EVERY_NUMBER, metavar="RANGES",
         help="send only these lines or documents of the input, such as 2,5-9,40-",
