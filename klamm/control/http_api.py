@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
     from klamm.server.config.broker_config import BrokerConfig
 
-log = logging.getLogger("klamm.control.port")  # a released name, which users configure
+log = logging.getLogger(__name__)
 
 _ROOT: Final = "/control"
 _CLUSTER: Final = "/cluster"

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from klamm.control.seed import Seed
     from klamm.launch.plan import ClusterPlan
 
-log = logging.getLogger("klamm.launch.controlling")  # a released name, which users configure
+log = logging.getLogger(__name__)
 
 
 async def take_control(

@@ -21,7 +21,7 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.timers import Timers
 from klamm.tuples import NamedTuple
 
-log = logging.getLogger("klamm.log.machine")  # a released name, which users configure
+log = logging.getLogger(__name__)
 
 R = TypeVar("R")
 R2 = TypeVar("R2")

@@ -23,7 +23,7 @@ from klamm.metadata.raft.messages import BeginQuorumEpochRequest
 if TYPE_CHECKING:
     from klamm.server.broker import Broker
 
-log = logging.getLogger("klamm.server.leaving")  # keep this name: users configure it
+log = logging.getLogger(__name__)
 
 _CHECK_MS: Final = 100.0
 """The interval at which the node checks whether it can leave.

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Scope, Work
     from klamm.schemas.lookup import Schemas
 
-log = logging.getLogger("klamm.console.records")  # a released name, which users configure
+log = logging.getLogger(__name__)
 
 Json = dict[str, Any]
 

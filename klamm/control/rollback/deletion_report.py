@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from klamm.control import results
     from klamm.control.call import ControlCall
 
-log = logging.getLogger("klamm.control.deletion_report")  # a released name, which users configure
+log = logging.getLogger(__name__)
 
 _NAMES_MAX: Final = 10
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from klamm.control.seed import NewGroup
     from klamm.runtime.steps import Work
 
-log = logging.getLogger("klamm.control.seeding")
+log = logging.getLogger(__name__)
 
 _FACTOR = "offsets.topic.replication.factor"
 

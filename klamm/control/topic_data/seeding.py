@@ -20,7 +20,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Work
 
-log = logging.getLogger("klamm.control.seeding")  # a released name, which users configure
+log = logging.getLogger(__name__)
 
 _RECORDS_PER_STEP: Final = 1000
 

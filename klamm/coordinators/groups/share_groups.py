@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from klamm.coordinators.groups.heartbeats import Heartbeats
     from klamm.coordinators.runtime.coordinator_runtime import CoordinatorRuntime
 
-log = logging.getLogger("klamm.coordinators.groups.share.share_groups")  # a released name, which users configure
+log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 Failures: TypeAlias = Mapping[tuple[bytes, int], Any]

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
     from klamm.log.disk.disk import Disk
 
-_logger = logging.getLogger("klamm.log.dirs.survey")  # a released name, which users configure
+_logger = logging.getLogger(__name__)
 
 _NOT_OURS: Final = (f"{METADATA_TOPIC}-0", "remote-log-index-cache")
 """Subdirectories of a Kafka log directory that are not loaded as partitions."""
