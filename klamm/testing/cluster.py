@@ -16,7 +16,6 @@ from weakref import WeakKeyDictionary
 
 from klamm import testing
 from klamm.control.declarations import Controls, Duration, Settings
-from klamm.control.earlier_behaviour import earlier_behaviours
 from klamm.control.errors import NOT_OFFERED, TIMED_OUT, Warned
 from klamm.control.errors import ClusterError as ClusterError
 from klamm.control.errors import ControlError as ControlError
@@ -310,7 +309,7 @@ class Cluster(Controls["testing.Fault"]):
             self._spec.check_as_arguments()
             _check_inline_seed(self._spec)
             testing.hook.fails_on_warnings()  # refuse an invalid value now, and not with the first warning
-            self._earlier, self._start_timeout_s = earlier_behaviours(), _start_timeout_s(start_timeout)
+            self._start_timeout_s = _start_timeout_s(start_timeout)
         except (ValueError, OSError, ControlError) as error:
             raise InvalidArgumentError(str(error)) from None
         self._spec = self._spec._replace(features=dict(self._spec.features))  # a plain dict, so that it can be pickled
@@ -825,8 +824,6 @@ class Cluster(Controls["testing.Fault"]):
         except ControlError as error:
             if error.status == TIMED_OUT and is_in_event_loop():
                 self._explain_blocked_loop(name, error)
-            if isinstance(error, TimeoutError) and "timeouts" in self._earlier:
-                raise ControlError(error.status, error.message, error.saw) from None
             raise error.with_traceback(None) from error.__cause__  # klamm's frames would not help the user
         if name == "fault":
             self._watch(result["id"], is_by_name=True)

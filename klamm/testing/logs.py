@@ -14,7 +14,6 @@ from contextlib import contextmanager
 from typing import Final
 
 from klamm import testing
-from klamm.control.earlier_behaviour import is_earlier
 from klamm.runtime.io_thread import owner_thread
 
 THREAD_NAME: Final = "klamm-cluster"
@@ -23,8 +22,6 @@ _KLAMM: Final = logging.getLogger("klamm")
 
 class _Gate(logging.Handler):
     """Forwards a record to the root logger only if the user has set a level for it, or if it is a startup warning."""
-
-    forwards_all = False
 
     def emit(self, record: logging.LogRecord) -> None:
         from klamm.launch.logs import escape_record
@@ -37,7 +34,7 @@ class _Gate(logging.Handler):
         thread = threading.current_thread()
         started = _started.get(owner_thread())
         is_startup_warning = record.levelno >= logging.WARNING and started is not None and not started.is_set()
-        is_wanted = self.forwards_all or has_level or is_startup_warning
+        is_wanted = has_level or is_startup_warning
         # Records from the main thread are never a cluster's. Without any handler, Python prints warnings to stderr.
         if is_wanted or thread is threading.main_thread() or not logging.root.handlers:
             logging.root.callHandlers(record)
@@ -49,8 +46,7 @@ class _Gate(logging.Handler):
 # registered logger that does not propagate.
 _PARENT: Final = logging.Logger("klamm-gate")
 _PARENT.parent, _PARENT.propagate = logging.root, False
-_GATE: Final = _Gate()
-_PARENT.addHandler(_GATE)
+_PARENT.addHandler(_Gate())
 _lock: Final = threading.Lock()
 _started: Final[dict[threading.Thread, threading.Event]] = {}
 """The thread of each running cluster, with an event that is set when its startup has finished."""
@@ -72,7 +68,6 @@ def separate_log(started: threading.Event) -> Iterator[None]:
     with _lock:
         _started[thread] = started
         _KLAMM.parent = _PARENT
-        _GATE.forwards_all = is_earlier("log")
         logging.getLogger("asyncio").addFilter(_divert_asyncio)
     try:
         yield

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.disruptions.certificates import Rotations
-from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.reporting.overview import disturbed_nodes
 from klamm.control.tracking.failure_log import recorded_rows
 from klamm.control.tracking.failure_rows import OTHER_APIS, ErrorResponse, HttpError
@@ -82,7 +81,7 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     if cluster.singleton(Rotations).expiry is not None:
         disturbed.append("the brokers present an expired certificate")
     lines += disturbed
-    has_activity = bool(disturbed) or bool(recorded["events"] if is_earlier("report") else has_requests or entries)
+    has_activity = bool(disturbed or has_requests or entries)
     if has_activity or doubts or down or result["causes"] or errors or result["warnings"] or faults:
         result["text"] = "\n".join(map(plain, lines))
     return result

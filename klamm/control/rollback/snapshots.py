@@ -18,7 +18,6 @@ from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.disruptions.advance import ClusterAges, remember_ages
 from klamm.control.disruptions.recovery import hint_at_shared_failures, recover
 from klamm.control.disruptions.replicas import await_replication
-from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
 from klamm.control.rollback import restore_fixups, sequences
@@ -148,7 +147,7 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
         with ClientConnections() as connections:
             async with released_at_exit(call):
                 await (drain_transactions(call, GRACE_MS, GRACE_MS) if stopped else _drain(call))
-                await connections.pause(call, () if is_earlier("restore") else _brokers(nodes))
+                await connections.pause(call, _brokers(nodes))
                 await hold_requests(call, None)
                 if stopped:
                     await call.uninterrupted(_start_stopped(call, stopped))

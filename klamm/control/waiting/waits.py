@@ -20,7 +20,6 @@ from klamm.control.call import ControlCall
 from klamm.control.catching_up import scopes
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.disruptions.groups import check_stable, epoch_of, group_of, on_coordinator
-from klamm.control.earlier_behaviour import is_earlier
 from klamm.control.engine_interface import PartitionReader
 from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ControlError, NotYet
 from klamm.control.names import is_clear_typo, misspelling_of
@@ -459,11 +458,7 @@ async def _check_lag(
     partition: int | None,
     received: Collection[TopicPartition],
 ) -> _CaughtUp:
-    if topic is None and is_earlier("lag"):
-        partitions = await on_coordinator(call, group_id, _partitions_in_use)
-    else:
-        partitions = await partitions_read(call, group_id, topic)
-    if partitions:
+    if partitions := await partitions_read(call, group_id, topic):
         if partition is not None:
             partitions = {(name, index) for name, index in partitions if index == partition}
             if not partitions:
