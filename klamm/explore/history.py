@@ -50,6 +50,12 @@ def partition_counts(cluster: Cluster) -> dict[str, int]:
         return {topic.name: len(topic.partitions) for topic in client.run(topics.list_topics())}
 
 
+def default_partition_count(cluster: Cluster, topic: str) -> int:
+    """Return the partition count that the brokers would give a new topic. Raises KafkaError if they would refuse it."""
+    with cluster._client() as client:
+        return client.run(topics.create_topic(topic, validate_only=True))[0]
+
+
 def topics_that_need(cluster: Cluster, broker: int) -> list[str]:
     """Return the topics that would have too few in-sync replicas for a write without this broker."""
     with cluster._client() as client:

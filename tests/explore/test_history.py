@@ -5,7 +5,7 @@ from confluent_kafka import Consumer, Producer
 
 from klamm.control.errors import TIMED_OUT
 from klamm.control.tracking.timeline import Event
-from klamm.explore.history import add_event, requests_of, timeline_of
+from klamm.explore.history import add_event, default_partition_count, requests_of, timeline_of
 from klamm.testing import Cluster
 
 
@@ -55,3 +55,8 @@ def test_the_typed_requests_agree_with_the_logged_ones(monkeypatch):
     assert (fetch.fetch_offsets, fetch.delivered) == ({("t", 0): 0}, [("t", 0)])
     assert {(row.group, row.topic) for row in last["OffsetCommit"].offsets} == {("g", "t")}
     assert last["LeaveGroup"].is_leaving and last["LeaveGroup"].member_ids == last["OffsetCommit"].member_ids
+
+
+def test_the_default_partition_count_is_found_without_creating_the_topic():
+    with Cluster(config={"num.partitions": 3}) as cluster:
+        assert (default_partition_count(cluster, "new"), cluster.topics()) == (3, [])

@@ -10,7 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.producing import NewRecord
-from klamm.explore.history import configure_topic, load_coordinator
+from klamm.control.errors import ControlError
+from klamm.explore.history import configure_topic, default_partition_count, load_coordinator
 from klamm.explore.options import ExploreError
 from klamm.kproto.errors import KafkaError
 
@@ -199,9 +200,9 @@ def _is_empty(run: Run, topic: str) -> bool:
 
 def _create(run: Run, topic: str) -> None:
     """Create a topic that a test leaves to its first write."""
-    if run.observer.actual(topic) not in run.cluster.topics():
-        with contextlib.suppress(KafkaError):  # the application has just created it
-            run.cluster.create_topic(run.observer.actual(topic), -1)
+    if (name := run.observer.actual(topic)) not in run.cluster.topics():
+        with contextlib.suppress(KafkaError, ControlError):  # the application has just created it
+            run.cluster.create_topic(name, default_partition_count(run.cluster, name))
 
 
 def _configure(run: Run, topic: str, settings: Mapping[str, str]) -> dict[str, str]:
