@@ -124,7 +124,7 @@ def _pem_files(name: str, path: str) -> str:
 
     If there is none, this warns and returns "". The path may only exist where the file's application runs.
     """
-    from klamm.system.text_files import decode_leniently, read_limited
+    from klamm.system.text_files import read_text
 
     if path in ("", "probe"):  # librdkafka's word for the system's CAs
         return ""
@@ -132,7 +132,7 @@ def _pem_files(name: str, path: str) -> str:
         paths = [path]
         if os.path.isdir(path):
             paths = [os.path.join(path, each) for each in os.listdir(path) if re.fullmatch(_HASHED_NAME, each)]
-        text = "\n".join(decode_leniently(read_limited(each)) for each in paths).strip()
+        text = "\n".join(read_text(each, errors="replace") for each in paths).strip()
         problem = "" if text else "it has no certificate or key"
     except OSError as error:
         text, problem = "", str(error.strerror)

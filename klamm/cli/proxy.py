@@ -201,16 +201,12 @@ def parse_address(text: str) -> tuple[str, int]:
 
 def _rules(args: argparse.Namespace) -> list[Rule]:
     from klamm.faults.rules import RuleError, check_for_proxy, parse_rule, read_rules
-    from klamm.system.text_files import decode_text, read_limited
+    from klamm.system.text_files import read_text
 
     rules = []
     if args.rules:
-        data = read_limited(args.rules)
         try:
-            rules = read_rules(
-                decode_text(data).replace("\r\n", "\n").replace("\r", "\n"),
-                is_json=args.rules.lower().endswith(".json"),
-            )
+            rules = read_rules(read_text(args.rules), is_json=args.rules.lower().endswith(".json"))
         except ValueError as error:
             raise RuleError(f"{args.rules}: {error}") from None
     rules += [parse_rule(text) for text in args.fault or ()]

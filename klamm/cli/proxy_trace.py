@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.cli.connecting import report
 from klamm.faults.rules import RuleError
 from klamm.system.plain_text import plain
-from klamm.system.text_files import MIB, as_utf8, read_chunks
+from klamm.system.text_files import MIB, as_utf8, encoding_error, read_chunks
 
 if TYPE_CHECKING:
     from klamm.cli.client_access import ClientSecurity
@@ -67,8 +67,7 @@ def _lines(path: str, bytes_max: int | None) -> Iterator[str]:
             yield line.decode()
             number += 1
     except UnicodeDecodeError as error:
-        what = f"the file is not {error.encoding.upper()} text: byte 0x{error.object[error.start]:02x} in line {number}"
-        raise TraceError(f"{what}; save it with the encoding UTF-8") from None
+        raise TraceError(str(encoding_error(error, first_line=number))) from None
     except ValueError as error:
         raise TraceError(str(error)) from None
 

@@ -36,11 +36,14 @@ def input_chunks() -> Iterator[bytes]:
     return iter(lambda: stream.read1(_READ_BYTES), b"")
 
 
-def split_lines(chunks: Iterable[bytes], line_end: bytes = rb"\n") -> Iterator[list[bytes]]:
+def split_lines(
+    chunks: Iterable[bytes], line_end: bytes = rb"\n", bytes_max: int | None = None
+) -> Iterator[list[bytes]]:
     """Split chunks into lines, and yield each chunk's completed lines. The last line needs no line end.
 
     A carriage return before a line end is removed too. Raises ValueError as soon as a line is too long.
     """
+    bytes_max = bytes_max or _LINE_BYTES_MAX
     rest: list[bytes] = []
     rest_bytes = 0
     number = 1
@@ -50,19 +53,19 @@ def split_lines(chunks: Iterable[bytes], line_end: bytes = rb"\n") -> Iterator[l
         may_end_line = b"\n" in chunk or b"\r" in chunk  # much faster than the regular expression
         if may_end_line and re.search(line_end, chunk):
             *lines, last = re.split(line_end, b"".join(rest))
-            _check_length(len(lines[0]) - lines[0].endswith(b"\r"), number)  # the others fit into one chunk
+            _check_length(len(lines[0]) - lines[0].endswith(b"\r"), number, bytes_max)  # the others fit into one chunk
             rest = [last]
             rest_bytes = len(last)
             number += len(lines)
             yield [line.removesuffix(b"\r") for line in lines]
-        _check_length(rest_bytes - chunk.endswith(b"\r"), number)
+        _check_length(rest_bytes - chunk.endswith(b"\r"), number, bytes_max)
     if last := b"".join(rest):
         yield [last.removesuffix(b"\r")]
 
 
-def _check_length(size_bytes: int, number: int) -> None:
-    if size_bytes > _LINE_BYTES_MAX:
-        raise ValueError(f"line {number} is longer than the limit of {_LINE_BYTES_MAX // 2**20} MiB")
+def _check_length(size_bytes: int, number: int, bytes_max: int) -> None:
+    if size_bytes > bytes_max:
+        raise ValueError(f"line {number} is longer than the limit of {bytes_max // 2**20} MiB")
 
 
 class LineProducer:

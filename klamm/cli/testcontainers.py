@@ -16,10 +16,10 @@ from typing import Final
 from klamm.kproto.request import LOOPBACK
 from klamm.server.config.broker_config import parse_overrides
 from klamm.server.config.sources.profiles import PROFILES
-from klamm.server.config.sources.properties import PropertiesError, decode, parse_properties
+from klamm.server.config.sources.properties import PropertiesError, parse_properties
 from klamm.system.calls import SYSTEM
 from klamm.system.foreground import run_in_foreground
-from klamm.system.text_files import read_limited
+from klamm.system.text_files import AS_LATIN_1, read_text
 
 _EPILOG: Final = """\
 examples:
@@ -177,8 +177,8 @@ def _problem(command: list[str], socket: str | None, environ: Mapping[str, str])
 def user_properties(environ: Mapping[str, str]) -> dict[str, str]:
     """Return the settings in `~/.testcontainers.properties`. The libraries themselves report a damaged file."""
     try:
-        data = read_limited(Path(environ.get("HOME", ""), ".testcontainers.properties"))
-        return {each.name: each.value.strip() for each in parse_properties(decode(data))}
+        text = read_text(Path(environ.get("HOME", ""), ".testcontainers.properties"), errors=AS_LATIN_1)
+        return {each.name: each.value.strip() for each in parse_properties(text)}
     except (OSError, PropertiesError):
         return {}
 

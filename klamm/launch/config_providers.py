@@ -10,9 +10,9 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from klamm.server.config.sources.properties import PropertiesError, decode, parse_properties
+from klamm.server.config.sources.properties import PropertiesError, parse_properties
 from klamm.server.config.values import ConfigError
-from klamm.system.text_files import read_limited
+from klamm.system.text_files import AS_LATIN_1, decode_text, read_limited, read_text
 
 _VARIABLE: Final = re.compile(r"\$\{([^}:]*):(?:([^}]*?):)?([^}:]*)\}")
 _PACKAGE: Final = "org.apache.kafka.common.config.provider."
@@ -81,7 +81,7 @@ class ConfigProviders:
         def look_up(path: str, key: str) -> str | None:
             if path not in files:
                 self._check_path(provider, path)
-                files[path] = {p.name: p.value for p in parse_properties(decode(read_limited(path)))}
+                files[path] = {p.name: p.value for p in parse_properties(read_text(path, errors=AS_LATIN_1))}
             return files[path].get(key)
 
         return look_up
@@ -91,7 +91,7 @@ class ConfigProviders:
             self._check_path(provider, path)
             if os.sep in key or not os.path.isfile(os.path.join(path, key)):
                 return None
-            return decode(read_limited(os.path.join(path, key)))
+            return decode_text(read_limited(os.path.join(path, key)), errors=AS_LATIN_1)
 
         return look_up
 

@@ -41,7 +41,7 @@ from klamm.server.formatting import format_directories, parse_initial_controller
 from klamm.system import real_time
 from klamm.system.addresses import address_text, parse_voters
 from klamm.system.paths import absolute
-from klamm.system.text_files import read_limited
+from klamm.system.text_files import read_text
 from klamm.tuples import NamedTuple
 
 log = logging.getLogger(__name__)
@@ -105,7 +105,7 @@ class ClusterDirectory:
         """The initial voters of an earlier startup that was interrupted while formatting, or None."""
         self._refuse_to_replace(_FORMATTING_FILE, rb"\A[^\n]+\n(\d+@\S+)?\Z")
         with contextlib.suppress(FileNotFoundError):
-            if text := read_limited(f"{self.path}/{_FORMATTING_FILE}").decode().replace("\r\n", "\n"):
+            if text := read_text(f"{self.path}/{_FORMATTING_FILE}", _FORMATTING_FILE):
                 self.cluster_id, self.initial_voters = text.split("\n")
                 self.voters = parse_initial_controllers(self.initial_voters) if self.initial_voters else VoterSet(())
                 self.is_new = True

@@ -14,7 +14,7 @@ import sys
 import threading
 from typing import IO, Final
 
-from klamm.system.text_files import read_limited
+from klamm.system.text_files import EncodingError, decode_text, read_limited
 
 log = logging.getLogger(__name__)
 
@@ -55,8 +55,12 @@ def run_init_scripts(folder: str, data_dir: str | None) -> None:
 def _run(path: str) -> None:
     log.info("running %s", path)
     content = read_limited(path)
-    # Git for Windows checks out CRLF line endings, which shells do not accept.
-    text = content.removeprefix(b"\xef\xbb\xbf").replace(b"\r\n", b"\n")
+    try:
+        decoded = decode_text(content, path, "surrogateescape")  # a shell accepts any bytes
+    except EncodingError as error:
+        raise ScriptFailed(error) from None
+    # Git for Windows checks out CRLF line endings, which shells do not accept. A lone CR may be an argument of `tr`.
+    text = decoded.replace("\r\n", "\n").encode(errors="surrogateescape")
     is_program = text == content and text.startswith(b"#!") and os.access(path, os.X_OK)
     command = [path] if is_program else ["bash", "-c", os.fsdecode(text), path]
     script = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)

@@ -15,7 +15,7 @@ from klamm.schemas.exact_json import Number
 from klamm.schemas.exported_records import CSV_HEADER
 from klamm.schemas.record_json import LENIENT, PARTS, SCHEMA_TYPES, from_object, from_python
 from klamm.system.nesting import parse_toml
-from klamm.system.text_files import MIB, decode_leniently, decode_text, read_chunks, read_limited
+from klamm.system.text_files import MIB, decode_text, read_chunks, read_text, unix_lines
 
 if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
@@ -68,7 +68,7 @@ def _read_text(path: str) -> str:
     """Read a seed file, but refuse one in another format after its first chunk. Raises ValueError or OSError."""
     with closing(read_chunks(path, _SEED_BYTES_MAX)) as chunks:
         first = next(chunks, b"")
-        start = decode_leniently(first)
+        start = unix_lines(decode_text(first, errors="replace"))
         if re.match(_JSON_ARRAY, start):
             raise ValueError("the file is a JSON array, but records must be JSON Lines: convert it with jq -c '.[]'")
         if start.startswith(CSV_HEADER):
@@ -76,7 +76,7 @@ def _read_text(path: str) -> str:
         is_large = len(first) == MIB  # the parser has a better message for a small file
         if is_large and not re.match(_SEED_START, start):
             raise ValueError("the file is not JSON, JSON Lines, or TOML with topics or schemas")
-        return decode_text(b"".join([first, *chunks]))
+        return unix_lines(decode_text(b"".join([first, *chunks])))
 
 
 def _parse_document(text: str) -> Any:
@@ -208,7 +208,7 @@ def _schema(number: int, row: Any, folder: str) -> tuple[str, dict[str, Any] | L
         return row["subject"], Loader(included, folder or os.curdir).load(kind, os.path.join(folder, row["file"]))
     if "include" in row:
         raise ValueError(f"include of schema {number} has no effect, because it needs a file and excludes references")
-    schema = decode_text(read_limited(os.path.join(folder, row["file"]))) if "file" in row else row["schema"]
+    schema = read_text(os.path.join(folder, row["file"]), str(row["file"])) if "file" in row else row["schema"]
     text = schema if isinstance(schema, str) else json.dumps(schema, default=str)
     return row["subject"], {"schemaType": kind, "schema": text, "references": row.get("references", [])}
 

@@ -5,16 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 
 from klamm.server.config.sources.environment import settings_from
-from klamm.server.config.sources.properties import PropertiesError, Property, decode, escape_value, parse_properties
+from klamm.server.config.sources.properties import PropertiesError, Property, escape_value, parse_properties
 from klamm.server.config.values import ConfigError
-from klamm.system.text_files import read_limited
+from klamm.system.text_files import AS_LATIN_1, read_text
 
 
 def read_properties(path: str, prepare: Callable[[str], str] = str) -> list[Property]:
     """Parse a `server.properties` file, after `prepare` has rewritten its text. Raises ConfigError or OSError."""
-    data = read_limited(path)
     try:
-        return parse_properties(prepare(decode(data)))
+        return parse_properties(prepare(read_text(path, errors=AS_LATIN_1)))
     except PropertiesError as error:
         raise ConfigError("--config", path, f"a valid properties file ({error})") from None
 

@@ -1,7 +1,7 @@
 """Reads input files within a size limit, and decodes hand-written ones, such as configs and fault rules.
 
-Editors save such files as UTF-8, with or without a byte-order mark, or as UTF-16. If a file has a byte-order mark, that
-determines the encoding.
+Editors save such files as UTF-8, UTF-16 or UTF-32, with or without a byte-order mark. `json.detect_encoding` tells
+these apart by the first four bytes, for any text that begins with an ASCII character or with the mark.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import codecs
 import errno
 import itertools
+import json
 import os
 from collections.abc import Generator, Iterator
 from typing import IO, Final
@@ -16,13 +17,8 @@ from typing import IO, Final
 MIB: Final = 1024 * 1024
 FILE_BYTES_MAX: Final = 64 * MIB
 """The size limit for settings, keys, rules and schemas. A larger file was almost certainly passed by mistake."""
-_MARKS: Final = (
-    (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF32_LE, "utf-32"),  # must precede UTF-16, whose mark is a prefix of this
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
+AS_LATIN_1: Final = "klamm.latin-1"
+"""The value of `errors` that reads what is not UTF-8 as Latin-1, which is Java's encoding for properties."""
 
 
 class EncodingError(ValueError):
@@ -64,55 +60,68 @@ def read_line(stdin: IO[bytes]) -> bytes:
     return line
 
 
-def as_utf8(chunks: Iterator[bytes]) -> Iterator[bytes]:
-    """Convert a file's chunks to UTF-8 without a byte-order mark. Raises UnicodeDecodeError for invalid UTF-16 or 32.
+def read_text(
+    path: str | os.PathLike[str], name: str = "the file", errors: str = "strict", bytes_max: int = FILE_BYTES_MAX
+) -> str:
+    """Read a file or a pipe as text with Unix line ends. Raises OSError, or EncodingError like `decode_text`."""
+    return unix_lines(decode_text(read_limited(path, bytes_max), name, errors))
 
-    UTF-8 passes unchecked, so that the caller can name the line of an invalid byte.
+
+def unix_lines(text: str) -> str:
+    """Replace the line ends CRLF and CR with LF."""
+    return text.replace("\r\n", "\n").replace("\r", "\n")
+
+
+def decode_text(data: bytes, name: str = "the file", errors: str = "strict") -> str:
+    """Decode a file. Raises EncodingError, which has `name` and the line of the first invalid byte.
+
+    `errors` is `AS_LATIN_1`, or an error handler of `bytes.decode`.
+    """
+    try:
+        return data.decode(json.detect_encoding(data), errors)
+    except UnicodeDecodeError as error:
+        raise encoding_error(error, name) from None
+
+
+def as_utf8(chunks: Iterator[bytes], name: str = "the file", *, may_be_binary: bool = False) -> Iterator[bytes]:
+    """Convert a stream's chunks to UTF-8 without a byte-order mark. Raises EncodingError for invalid UTF-16 or 32.
+
+    UTF-8 passes unchecked. With `may_be_binary`, so does any stream without a mark, because its zero bytes may be data.
     """
     first = next(chunks, b"")
-    encoding = encoding_of(first)
-    if encoding.startswith("utf-8"):
+    encoding = json.detect_encoding(first)
+    has_mark = encoding in ("utf-8-sig", "utf-16", "utf-32")  # the other names end in the byte order
+    if encoding.startswith("utf-8") or (may_be_binary and not has_mark):
         yield first.removeprefix(codecs.BOM_UTF8)
         yield from chunks
-    else:
-        yield from (text.encode() for text in codecs.iterdecode(itertools.chain([first], chunks), encoding))
-
-
-def encoding_of(data: bytes) -> str:
-    """Detect the encoding from the byte-order mark, or from UTF-16's zero bytes. The default is UTF-8."""
-    for mark, name in _MARKS:
-        if data.startswith(mark):
-            return name
-    start = data[:64]
-    if len(start) >= 2 and len(start) % 2 == 0:
-        if start[0] and not any(start[1::2]):
-            return "utf-16-le"
-        if start[1] and not any(start[::2]):
-            return "utf-16-be"
-    return "utf-8"
-
-
-def decode_text(data: bytes, name: str = "the file") -> str:
-    """Decode a file. Raises EncodingError with the position of the first invalid byte."""
-    encoding = encoding_of(data)
+        return
+    line = 1
     try:
-        return data.decode(encoding)
+        for text in codecs.iterdecode(itertools.chain([first], chunks), encoding):
+            line += text.count("\n")
+            yield text.encode()
     except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        family = encoding.removesuffix("-sig").upper()
-        what = f"{name} is not {family} text: byte 0x{data[error.start]:02x} in line {line}"
-        raise EncodingError(f"{what}; save it with the encoding UTF-8") from None
+        raise encoding_error(error, name, line) from None
+
+
+def encoding_error(error: UnicodeDecodeError, name: str = "the file", first_line: int = 1) -> EncodingError:
+    """Describe an invalid byte for the user. `first_line` is the number of the line in which the decoding began."""
+    line = first_line + error.object[: error.start].decode(error.encoding, "replace").count("\n")
+    what = f"{name} is not {error.encoding.upper()} text: byte 0x{error.object[error.start]:02x} in line {line}"
+    return EncodingError(f"{what}; save it with the encoding UTF-8")
+
+
+def _rest_of_line_as_latin_1(error: UnicodeError) -> tuple[str, int]:
+    """Handle an invalid byte for `AS_LATIN_1`. Only its line is affected, such as a comment from another editor."""
+    assert isinstance(error, UnicodeDecodeError)
+    if error.encoding != "utf-8":
+        return "\N{REPLACEMENT CHARACTER}", error.end
+    end = error.object.find(b"\n", error.start) + 1 or len(error.object)
+    return error.object[error.start : end].decode("latin-1"), end
+
+
+codecs.register_error(AS_LATIN_1, _rest_of_line_as_latin_1)
 
 
 def decode_leniently(data: bytes) -> str:
-    """Decode a file without failing. Bytes that are invalid UTF-8 are read as Latin-1.
-
-    Such bytes occur, for example, in a comment that was saved by an editor with another encoding.
-    """
-    encoding = encoding_of(data)
-    if not encoding.startswith("utf-8"):
-        return data.decode(encoding, "replace")
-    # `surrogateescape` turns an invalid byte into the code point 0xDC00 + byte. In Latin-1, the code point is the byte.
-    escaped = data.decode(encoding, "surrogateescape")
-    latin_1_by_escape = {0xDC00 + byte: byte for byte in range(0x80, 0x100)}
-    return escaped.translate(latin_1_by_escape)
+    return decode_text(data, errors=AS_LATIN_1)

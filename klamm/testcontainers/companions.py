@@ -17,6 +17,7 @@ from klamm.registry.scopes import DEFAULT_LEVEL, LEVELS
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
 from klamm.server.config.sources.profiles import DEFAULT_HOST
+from klamm.system.text_files import decode_text
 from klamm.testcontainers.container import Container
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.nodes import Node
@@ -96,7 +97,7 @@ async def zookeeper(shell: Shell, words: list[str], streams: Streams) -> int:
     variables = (shell.environ.get(name) for name in ("ZOOKEEPER_CLIENT_PORT", "ZOO_PORT_NUMBER"))
     port = next(filter(None, variables), "2181")
     with contextlib.suppress(OSError, IndexError):
-        port = re.findall(r"(?m)^clientPort=(\S+)", shell.read(words[1]).decode("latin-1"))[-1]
+        port = re.findall(r"(?m)^clientPort=(\S+)", decode_text(shell.read(words[1]), errors="replace"))[-1]
     await _listen(shell.container, _port("ZooKeeper's client port", port), serve)
     # The lines of ZooKeeper's log that tests wait for.
     streams.out(f"binding to port 0.0.0.0/0.0.0.0:{port}\nCreating new log file: log.1\n".encode())

@@ -16,7 +16,7 @@ from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENER
 from klamm.server.config.sources import environment, profiles
 from klamm.server.config.sources.environment import JAAS_FILE, Variable
 from klamm.server.config.values import Paths, split_list
-from klamm.system.text_files import read_limited
+from klamm.system.text_files import AS_LATIN_1, read_limited, read_text
 from klamm.testcontainers.container import Container
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.files import Files
@@ -324,5 +324,5 @@ def _real_paths(shell: Shell, settings: Mapping[str, str], directories: list[str
         if real != value:
             paths[name] = real
     if JAAS_FILE in paths and os.path.isfile(paths[JAAS_FILE]):
-        files.with_real_paths(read_limited(paths[JAAS_FILE]).decode("latin-1"))  # refuses a keytab
+        files.with_real_paths(read_text(paths[JAAS_FILE], errors=AS_LATIN_1))  # refuses a keytab
     return paths

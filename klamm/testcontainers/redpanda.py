@@ -29,6 +29,7 @@ from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.listener_settings import jaas_config
 from klamm.server.http_services import http_listener
 from klamm.system import real_time
+from klamm.system.text_files import decode_text
 from klamm.testcontainers import rpk
 from klamm.testcontainers.companions import add_listeners, start_registry
 from klamm.testcontainers.errors import Refused
@@ -127,7 +128,9 @@ class _Properties:
                 if entry.get("require_client_auth"):
                     files["truststore.certificates"] = "truststore_file"
                     settings |= {"ssl.client.auth": "required", "ssl.truststore.type": "PEM"}
-                texts = {key: self._shell.read(entry[file]).decode() for key, file in files.items()}
+                texts = {
+                    key: decode_text(self._shell.read(entry[file]), errors="replace") for key, file in files.items()
+                }
                 return settings | {f"ssl.{key}": text for key, text in texts.items()}
         return {}
 

@@ -17,7 +17,7 @@ from typing import Final
 from klamm.control.node_context import NodeContext
 from klamm.runtime.tasks import spawn
 from klamm.server.config.sources.properties import escape_value
-from klamm.system.text_files import read_limited
+from klamm.system.text_files import AS_LATIN_1, read_text
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.shell.arguments import only, options
 from klamm.testcontainers.shell.interpreter import Shell
@@ -125,13 +125,13 @@ def _with_files(shell: Shell, words: list[str], folder: Path) -> list[str]:
     def copy_of(path: str) -> str:
         """Copy a properties file, and change the paths of its key stores."""
         try:
-            text = read_limited(real(path)).decode("latin-1")
+            text = read_text(real(path), errors=AS_LATIN_1)
         except OSError as error:
             if error.errno == errno.EFBIG:
                 return str(real(path))  # the tool refuses it
             return str(folder / "missing" / shell.path(path).lstrip("/"))  # the tool reports the error
         changed = files.with_real_paths(text, escape_value)
-        (copy := folder / f"{len(result)}-{real(path).name}").write_bytes(changed.encode("latin-1", "replace"))
+        (copy := folder / f"{len(result)}-{real(path).name}").write_bytes(changed.encode(errors="replace"))
         return str(copy)
 
     result: list[str] = []

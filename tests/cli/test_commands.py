@@ -19,8 +19,10 @@ import pytest
 from compat.features.commands.in_process import klamm
 from compat.features.commands.transcript import SETTINGS, replay
 from klamm.cli import progress
+from klamm.cli.commands import users
 from klamm.cli.main import COMMANDS, main
 from klamm.cli.record_streams import split_lines
+from klamm.client import users as client_users
 from klamm.client.blocking import Client
 from klamm.client.producing import NewRecord, Producer
 from klamm.testing import Cluster
@@ -92,12 +94,30 @@ def test_json_lines_copy_every_part_of_a_record(cluster):
         (b"\xef\xbb\xbfa\r\n\r\nb\rc\r\n", b"a||b\rc|"),
         (b"caf\xe9\n\0\xff", b"caf\xe9|\0\xff|"),
         ("a\r\nGrüße\r\n".encode("utf-16"), "a|Grüße|".encode()),
+        ("a\nGrüße".encode("utf-32"), "a|Grüße|".encode()),
+        (b"\0a\0b", b"\0a\0b|"),  # binary, although it is valid UTF-16
     ],
 )
 def test_lines_of_any_editor(cluster, data, values):
     klamm("topics", "delete-records", "t", "--before", "end")
     assert klamm("produce", "t", stdin=data).status == 0
     assert klamm("consume", "t", "-e", "-f", "%v|").out.encode(errors="surrogateescape") == values
+
+
+@pytest.mark.parametrize(
+    ("password", "encoding"),
+    [*(("sé上cret", each) for each in ("utf-8", "utf-8-sig", "utf-16", "utf-16-be")), ("sécret", "latin-1")],
+)
+def test_a_password_file_of_any_editor(cluster, monkeypatch, password, encoding):
+    stored = set()
+
+    def set_password(user, mechanism, password, *more):
+        stored.add(password)
+        return client_users.set_password(user, mechanism, password, *more)
+
+    monkeypatch.setattr(users, "set_password", set_password)
+    assert klamm("users", "create", encoding, stdin=f"{password}\r\nsecond line\r\n".encode(encoding)).status == 0
+    assert stored == {password.encode()}
 
 
 def test_lines_across_chunks():
@@ -235,7 +255,8 @@ def test_help_tools_and_other_names(cluster):
         ("produce t --json", '{"value": 1, "timestamp": -5}', 2, '"timestamp" must be a whole number'),
         ("produce t --json", '{"value": 1, "partition": true}', 2, '"partition" must be a whole number'),
         ("produce t --json", '{"value": 1, "headers": [1]}', 2, '"headers" must be a list'),
-        ("produce t", b"\xff\xfea", 2, "utf-16"),
+        ("produce t", b"\xff\xfea", 2, "the input is not UTF-16-LE text: byte 0x61 in line 1"),
+        ("users create u", b"\xff\xfea", 2, "the password is not valid UTF-16"),
         ("consume", "", 2, "required: TOPIC"),
         ("consume t -o yesterday", "", 2, "must be start, end, an offset"),
         ("consume t -o +5", "", 2, "is after the end"),

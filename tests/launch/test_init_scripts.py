@@ -26,6 +26,13 @@ def test_each_runs_once_in_order_and_its_jobs_are_awaited(tmp_path, caplog):
     assert seen.read_bytes() == b"job\nwindows\nrepaired\n" * 2
 
 
+@pytest.mark.parametrize("encoding", ["utf-16", "latin-1"])
+def test_a_script_of_any_editor(tmp_path, encoding):
+    (tmp_path / "1.sh").write_bytes(f"# für Kafka\r\necho 'a\rb' > {tmp_path}/seen\r\n".encode(encoding))
+    run_init_scripts(str(tmp_path), None)
+    assert (tmp_path / "seen").read_bytes() == b"a\rb\n"
+
+
 def test_no_folder(tmp_path):
     run_init_scripts(str(tmp_path / "none"), str(tmp_path))
     assert not list(tmp_path.iterdir())

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import codecs
 import json
 import os
 import random
@@ -11,7 +10,6 @@ import re
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
-from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.commands.input_warnings import InputWarnings, ReversedExport
@@ -44,6 +42,7 @@ from klamm.record_tools.write_check.facts import WritePlan
 from klamm.schemas.exported_records import from_export, read_record_line
 from klamm.schemas.record_json import PARTS, from_object
 from klamm.system.command_lines import join_command
+from klamm.system.text_files import as_utf8
 
 if TYPE_CHECKING:
     from klamm.cli.commands.schema_input import SchemaInput
@@ -200,7 +199,7 @@ def _send_input(sender: LineProducer, warnings: InputWarnings, schemas: SchemaIn
     bar = progress_bar("producing", file_size(sys.stdin), not sys.stdin.isatty(), is_delayed=True)
     try:
         with sender.signals, bar as progress:
-            chunks = split_lines(_input(progress))
+            chunks = split_lines(as_utf8(_input(progress), "the input", may_be_binary=True))
             for lines in split_documents(chunks) if has_documents else chunks:
                 warnings.check_layout(lines)
                 sender.send(lines, before_sending=warnings.check_records)
@@ -251,18 +250,11 @@ def _partition_count(client: Client, name: str) -> int:
 
 
 def _input(progress: Callable[[int], None] | None) -> Iterator[bytes]:
-    """Yield standard input in chunks, without a byte-order mark. UTF-16, as from PowerShell, is converted to UTF-8."""
-    chunks = input_chunks()
-    first = next(chunks, b"")
-    decoder = (
-        codecs.getincrementaldecoder("utf-16")() if first[:2] in (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE) else None
-    )
-    for chunk in chain([first.removeprefix(codecs.BOM_UTF8)], chunks):
+    """Yield standard input in chunks, and report their sizes to `progress`."""
+    for chunk in input_chunks():
         if progress is not None:
             progress(len(chunk))
-        yield chunk if decoder is None else decoder.decode(chunk).encode()
-    if decoder is not None:
-        decoder.decode(b"", final=True)
+        yield chunk
 
 
 def _schema_input(args: argparse.Namespace) -> SchemaInput | None:

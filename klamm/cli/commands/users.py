@@ -9,11 +9,12 @@ import sys
 
 from klamm.cli.commands.parts import Row, count, for_each, show, subcommands
 from klamm.cli.commands.parts import run as run
+from klamm.cli.record_streams import input_chunks, split_lines
 from klamm.client.blocking import Client
 from klamm.client.users import ITERATIONS_MAX, ITERATIONS_MIN, MECHANISMS, delete_password, list_users, set_password
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.system.text_files import read_line
+from klamm.system.text_files import AS_LATIN_1, FILE_BYTES_MAX, EncodingError, as_utf8, decode_text
 
 _EXAMPLES = """\
   klamm users create carol --password carol-secret
@@ -67,11 +68,20 @@ def _read_password() -> bytes:
     if sys.stdin is None:
         return b""
     if not sys.stdin.isatty():
-        return read_line(sys.stdin.buffer).removeprefix(b"\xef\xbb\xbf").rstrip(b"\r\n")
+        return _first_input_line()
     try:
         return os.fsencode(getpass.getpass())
     except EOFError:
         return b""
+
+
+def _first_input_line() -> bytes:
+    """Return the first line of the standard input in UTF-8, which is what a client sends when it logs in."""
+    try:
+        lines = next(split_lines(as_utf8(input_chunks()), bytes_max=FILE_BYTES_MAX), [b""])
+    except EncodingError:  # its message would show a byte of the password
+        raise ValueError("the password is not valid UTF-16 or UTF-32: save it with the encoding UTF-8") from None
+    return decode_text(lines[0], errors=AS_LATIN_1).rstrip("\r").encode()
 
 
 def _delete(client: Client, args: argparse.Namespace) -> int:

@@ -21,7 +21,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.system.durations import parse_java_duration_ms
-from klamm.system.text_files import decode_leniently, read_limited
+from klamm.system.text_files import AS_LATIN_1, read_text
 
 SCENARIOS: Final = {
     "to-earliest": (None, "with --reset-offsets: to the start of the log"),
@@ -128,7 +128,7 @@ def _position(args: argparse.Namespace) -> Position:
 def _from_file(args: argparse.Namespace, group_id: str) -> dict[TopicPartition, Position]:
     """Read the group's new offsets from a CSV file with lines of the form `[group,]topic,partition,offset`."""
     try:
-        rows = [row for row in csv.reader(decode_leniently(read_limited(args.from_file)).splitlines()) if row]
+        rows = [row for row in csv.reader(read_text(args.from_file, errors=AS_LATIN_1).splitlines()) if row]
         if any(len(row) not in (3, 4) for row in rows):
             raise ValueError("a line must have topic, partition and offset")
         own = [row[-3:] for row in rows if len(row) == 3 or row[0] == group_id]

@@ -23,7 +23,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.request import TopicPartition
 from klamm.system.nesting import parse_json
-from klamm.system.text_files import decode_leniently, read_limited
+from klamm.system.text_files import read_text
 
 OPTIONS: Final = {
     **CONNECTION_OPTIONS,
@@ -77,7 +77,7 @@ def _partitions(args: argparse.Namespace) -> list[TopicPartition] | None:
     if args.topic is not None:
         return [(args.topic, integer(args.partition, "partition", 32))]
     try:
-        return _listed(parse_json(decode_leniently(read_limited(args.path_to_json_file))))
+        return _listed(parse_json(read_text(args.path_to_json_file, errors="replace")))
     except ToolError:
         raise
     except (OSError, ValueError) as error:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from klamm.system.text_files import MIB, decode_text, read_limited
+from klamm.system.text_files import MIB, read_text
 
 COMMENT: Final = r"//[^\n]*+|/\*.*?(?:\*/|\Z)"
 STRING: Final = r""""(?:[^"\\\n]++|\\.)*+"?|'(?:[^'\\\n]++|\\.)*+'?"""
@@ -19,7 +19,7 @@ _DEPTH_MAX: Final = 1000
 
 def read_schema(path: str) -> str:
     """Return a file's text with Unix line endings. Raises OSError or ValueError."""
-    text = re.sub(r"\r\n?", "\n", decode_text(read_limited(path, _BYTES_MAX), path))
+    text = read_text(path, path, bytes_max=_BYTES_MAX)
     depth = 0
     for part in _BRACKET.finditer(text):
         if part.lastgroup == "open":

@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 from klamm.server.config.sources.properties import (
     PropertiesError,
     Property,
-    decode,
     escape_value,
     parse_properties,
     unescape_value,
@@ -90,11 +89,6 @@ def test_a_bad_escape_is_refused_with_its_line() -> None:
 
 def test_duplicates_are_kept() -> None:
     assert parse_properties("a=1\na=2") == [Property("a", "1", 1), Property("a", "2", 2)]
-
-
-def test_files_are_utf8_or_else_latin1() -> None:
-    assert decode("a=é中".encode()) == "a=é中"
-    assert decode("a=é".encode("latin-1")) == "a=é"
 
 
 def test_unescape_value() -> None:

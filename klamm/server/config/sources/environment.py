@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from klamm.server.config.definitions import broker_key, listener_base_name
-from klamm.server.config.sources.properties import PropertiesError, decode, unescape_value
+from klamm.server.config.sources.properties import PropertiesError, unescape_value
 from klamm.server.config.values import ConfigError
 from klamm.tuples import NamedTuple
 
@@ -180,9 +180,10 @@ def container_path(environ: Mapping[str, str], path: str) -> str:
 def file_content(variable: str, path: str) -> str:
     """Return the content of the file that a variable names, without trailing newlines. Raises ConfigError."""
     from klamm.log.disk.disk import RealDisk
+    from klamm.system.text_files import AS_LATIN_1, decode_text
 
     try:
-        return decode(RealDisk().read(path)).rstrip("\r\n")
+        return decode_text(RealDisk().read(path), errors=AS_LATIN_1).rstrip("\r\n")
     except OSError as error:
         raise ConfigError(variable, path, f"a readable file: {error.strerror}") from None
 

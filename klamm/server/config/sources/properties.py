@@ -33,20 +33,6 @@ class PropertiesError(ValueError):
         super().__init__(f"line {line}: {reason}")
 
 
-def decode(data: bytes) -> str:
-    """Decode a properties file. Use its byte-order mark if it has one, and otherwise try UTF-8 and then Latin-1.
-
-    Java always uses Latin-1. Trying UTF-8 first is safe, because the result differs only for files that Java would
-    garble.
-    """
-    from klamm.system.text_files import EncodingError, decode_text
-
-    try:
-        return decode_text(data)
-    except EncodingError:
-        return data.decode("latin-1")
-
-
 def parse_properties(text: str) -> list[Property]:
     """Return the properties in file order. Duplicates are kept; the last one is meant to win."""
     properties = []

@@ -10,7 +10,7 @@ from typing import Final
 
 from klamm.server.config.values import ConfigError, split_list
 from klamm.system.paths import of_file_url
-from klamm.system.text_files import decode_leniently, read_limited
+from klamm.system.text_files import AS_LATIN_1, decode_text, read_text
 
 _TIMEOUT_S: Final = 10.0
 _RESPONSE_BYTES_MAX: Final = 1 << 22
@@ -48,10 +48,10 @@ class Issuer:
         """
         try:
             if self.is_file:
-                return decode_leniently(read_limited(of_file_url(self.url)))
+                return read_text(of_file_url(self.url), errors=AS_LATIN_1)
             request = urllib.request.Request(self.url, form, {"Accept": "application/json", **(headers or {})})
             with urllib.request.urlopen(request, timeout=_TIMEOUT_S, context=self._tls) as response:
-                return decode_leniently(response.read(_RESPONSE_BYTES_MAX))
+                return decode_text(response.read(_RESPONSE_BYTES_MAX), errors=AS_LATIN_1)
         except urllib.error.HTTPError as error:
             with error:
                 reason = f"{error.code} {error.read(500).decode('utf-8', 'replace')}".strip()

@@ -18,7 +18,7 @@ from klamm.server.config.sources.environment import JAAS_FILE
 from klamm.server.config.sources.system_properties import expand
 from klamm.server.config.values import ConfigError
 from klamm.system.paths import of_file_url
-from klamm.system.text_files import decode_leniently, read_limited
+from klamm.system.text_files import AS_LATIN_1, read_text, unix_lines
 from klamm.tuples import NamedTuple
 
 _GAP: Final = re.compile(r"(?:[\0- ]+|/\*.*?(?:\*/|\Z)|/[^\n]*)*", re.DOTALL)
@@ -78,8 +78,8 @@ def read_jaas_file(location: str, properties: Mapping[str, str]) -> dict[str, li
     """
     try:
         path = expand(location.removeprefix("="), properties)
-        data = read_limited(of_file_url(path) if path.startswith("file:") else path)
-        return parse_jaas_file(decode_leniently(data), properties)
+        text = read_text(of_file_url(path) if path.startswith("file:") else path, errors=AS_LATIN_1)
+        return parse_jaas_file(text, properties)
     except KeyError as error:
         raise ConfigError(JAAS_FILE, location, f"-D{error.args[0]}=VALUE in KAFKA_OPTS") from None
     except OSError as error:
@@ -121,7 +121,7 @@ class _Parser:
         `properties` are the Java system properties for expanding `${name}` in a JAAS file. Pass None to parse the value
         of `sasl.jaas.config`, in which `${name}` is not expanded.
         """
-        self._text, self._properties = re.sub(r"\r\n?", "\n", text), properties
+        self._text, self._properties = unix_lines(text), properties
         self._word = _WORD if properties is None else _WORD_OF_FILE
         self._end = self._position = 0
         self._open_quote: int | None = None

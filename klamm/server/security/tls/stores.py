@@ -11,7 +11,7 @@ from klamm.server.config.values import ConfigError, parse
 from klamm.server.security.tls.encryption import decrypt
 from klamm.server.security.tls.jks import is_jks, read_jks
 from klamm.server.security.tls.pem import certificates_in, is_pem, open_key, private_key_in
-from klamm.system.text_files import decode_leniently, read_limited
+from klamm.system.text_files import decode_text, read_limited
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -128,7 +128,7 @@ def _text_or_location(settings: StoreSettings, text_key: str, location_key: str)
 def _read(location: str, store: str, store_type: str | None) -> str | bytes:
     """Return the text of a PEM file, or the bytes of any other store. Raises OSError or ValueError."""
     data = read_limited(location)
-    text = decode_leniently(data)
+    text = decode_text(data, errors="replace")  # PEM is ASCII, apart from its comments
     if not data:
         raise ValueError("the file is empty")
     if (store_type or "").upper() != "PEM":
