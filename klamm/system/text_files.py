@@ -121,7 +121,3 @@ def _rest_of_line_as_latin_1(error: UnicodeError) -> tuple[str, int]:
 
 
 codecs.register_error(AS_LATIN_1, _rest_of_line_as_latin_1)
-
-
-def decode_leniently(data: bytes) -> str:
-    return decode_text(data, errors=AS_LATIN_1)
