@@ -24,8 +24,8 @@ from klamm.log.disk.disk import RealDisk
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.sources.local_cluster import CLIENTS, LocalNode, node_ids, settings_of
 from klamm.server.config.sources.profiles import CONTROLLER
-from klamm.server.config.sources.properties import escape_value, parse_properties
 from klamm.server.formatting import format_directories
+from klamm.system.properties import escape_value, parse_properties
 
 PROFILE = "kafka"
 

@@ -16,9 +16,9 @@ from typing import Final
 from klamm.kproto.request import LOOPBACK
 from klamm.server.config.broker_config import parse_overrides
 from klamm.server.config.sources.profiles import PROFILES
-from klamm.server.config.sources.properties import PropertiesError, parse_properties
 from klamm.system.calls import SYSTEM
 from klamm.system.foreground import run_in_foreground
+from klamm.system.properties import PropertiesError, parse_properties
 from klamm.system.text_files import AS_LATIN_1, read_text
 
 _EPILOG: Final = """\

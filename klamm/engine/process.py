@@ -20,8 +20,8 @@ from klamm.engine import releases
 from klamm.engine.cache import cache_dir, cache_lock
 from klamm.engine.installation import Installation, log4j_settings
 from klamm.engine.machine import Machine, Process
-from klamm.server.config.sources.properties import escape_for_java
 from klamm.system.processes import STOPPED_BEFORE_ITS_HANDLER, spawn_server
+from klamm.system.properties import escape_for_java
 from klamm.system.watchdog import Watchdog
 
 START_TIMEOUT_S: Final = 90.0

@@ -18,9 +18,9 @@ from klamm.presets.secure_folder import write_private
 from klamm.server.config.authorizer_settings import SUPER_USERS
 from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS
 from klamm.server.config.sources.client_listener import advertised_host
-from klamm.server.config.sources.properties import escape_for_java
 from klamm.server.config.values import split_list
 from klamm.system.addresses import Address, address_text, parse_address
+from klamm.system.properties import escape_for_java
 from klamm.system.text_files import read_limited
 
 BOOTSTRAP: Final = "controller.quorum.bootstrap.servers"

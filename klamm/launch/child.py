@@ -29,8 +29,8 @@ from klamm.launch.plan import ClusterPlan, NodePlan
 from klamm.launch.runner import SHORT_LEAVE_TIMEOUT_S, NodeExited, Runner, leave, run_main, serve
 from klamm.launch.spec import ClusterSpec
 from klamm.runtime.tasks import spawn
-from klamm.server.config.sources.properties import Property
 from klamm.system import processes
+from klamm.system.properties import Property
 
 if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext

@@ -10,8 +10,8 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from klamm.server.config.sources.properties import PropertiesError, parse_properties
 from klamm.server.config.values import ConfigError
+from klamm.system.properties import PropertiesError, parse_properties
 from klamm.system.text_files import AS_LATIN_1, decode_text, read_limited, read_text
 
 _VARIABLE: Final = re.compile(r"\$\{([^}:]*):(?:([^}]*?):)?([^}:]*)\}")

@@ -36,11 +36,11 @@ from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.listeners import PLAINTEXT
 from klamm.server.config.sources.local_cluster import AUTO_JOIN, CONTROLLER_ID_FIRST
 from klamm.server.config.sources.profiles import CONTROLLER
-from klamm.server.config.sources.properties import Property, escape_value
 from klamm.server.formatting import format_directories, parse_initial_controllers
 from klamm.system import real_time
 from klamm.system.addresses import address_text, parse_voters
 from klamm.system.paths import absolute
+from klamm.system.properties import Property, escape_value
 from klamm.system.text_files import read_text
 from klamm.tuples import NamedTuple
 

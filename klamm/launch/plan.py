@@ -23,9 +23,9 @@ from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.sources.environment import CREATE_TOPICS, cluster_id_from, settings_from, with_file_contents
 from klamm.server.config.sources.profiles import DEFAULT_HOST, DEFAULT_PORT
-from klamm.server.config.sources.properties import Property
 from klamm.server.config.values import ConfigError, Paths
 from klamm.system.addresses import Address
+from klamm.system.properties import Property
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 
 from klamm.server.config.sources.environment import settings_from
-from klamm.server.config.sources.properties import PropertiesError, Property, escape_value, parse_properties
 from klamm.server.config.values import ConfigError
+from klamm.system.properties import PropertiesError, Property, escape_value, parse_properties
 from klamm.system.text_files import AS_LATIN_1, read_text
 
 

@@ -16,7 +16,7 @@ from klamm.server.config.listener_settings import (
     jaas_config,
 )
 from klamm.server.config.sources.profiles import DEFAULT_HOST
-from klamm.server.config.sources.properties import escape_for_java
+from klamm.system.properties import escape_for_java
 
 _TOKENS: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler"
 

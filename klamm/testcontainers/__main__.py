@@ -25,9 +25,9 @@ from klamm.launch.logs import TEXT_FORMAT, escape_record
 from klamm.launch.runner import run_main
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
-from klamm.server.config.sources.properties import escape_value
 from klamm.system import processes
 from klamm.system.command_lines import join_command
+from klamm.system.properties import escape_value
 from klamm.testcontainers.api import Api
 from klamm.testcontainers.engine_search import find_engine
 from klamm.testcontainers.home import Home, lasting_home, temporary_home

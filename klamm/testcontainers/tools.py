@@ -16,7 +16,7 @@ from typing import Final
 
 from klamm.control.node_context import NodeContext
 from klamm.runtime.tasks import spawn
-from klamm.server.config.sources.properties import escape_value
+from klamm.system.properties import escape_value
 from klamm.system.text_files import AS_LATIN_1, read_text
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.shell.arguments import only, options

@@ -10,7 +10,7 @@ from compat.features.security.credentials import Credentials
 from compat.features.security.restricted import Restricted
 from compat.harness.ports import free_port
 from compat.harness.targets import KafkaTarget, KlammTarget, ProcessTarget
-from klamm.server.config.sources.properties import escape_for_java
+from klamm.system.properties import escape_for_java
 
 
 @pytest.mark.timeout(300)

@@ -32,12 +32,12 @@ from klamm.server.config.listeners import (
 from klamm.server.config.setting import DEFAULT, DYNAMIC, ENVIRONMENT, OVERRIDE, PROFILE, PROPERTIES, Origin, Setting
 from klamm.server.config.sources import environment, profiles
 from klamm.server.config.sources.client_listener import OLD_ADVERTISED, advertised_at, listeners_for, with_address
-from klamm.server.config.sources.properties import Property
 from klamm.server.config.sources.system_properties import not_applied, system_properties
 from klamm.server.config.unsupported import refuse_unsupported
 from klamm.server.config.values import ConfigError, Paths, parse, split_list
 from klamm.system.addresses import Address, parse_address, parse_voters
 from klamm.system.paths import absolute
+from klamm.system.properties import Property
 
 # BrokerConfig has methods named `int` and `bool`, which shadow the built-in types in the class's annotations.
 Integer = int

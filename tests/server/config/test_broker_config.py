@@ -11,10 +11,10 @@ from klamm.server.config.broker_config import BrokerConfig, parse_overrides
 from klamm.server.config.definitions import UnknownConfigError
 from klamm.server.config.listeners import Endpoint
 from klamm.server.config.setting import Origin
-from klamm.server.config.sources.properties import parse_properties
 from klamm.server.config.values import ConfigError
 from klamm.system.addresses import Address
 from klamm.system.paths import absolute
+from klamm.system.properties import parse_properties
 
 
 def load(properties: str = "", **more: object) -> BrokerConfig:

@@ -6,7 +6,7 @@ import pytest
 
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.sources.client_listener import advertised_host
-from klamm.server.config.sources.properties import parse_properties
+from klamm.system.properties import parse_properties
 
 COMBINED = (
     "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n"

@@ -12,8 +12,8 @@ from klamm.server.config.sources.environment import (
     setting_name,
     settings_from,
 )
-from klamm.server.config.sources.properties import Property
 from klamm.server.config.values import ConfigError
+from klamm.system.properties import Property
 
 
 @pytest.mark.parametrize(

@@ -6,9 +6,9 @@ import pytest
 
 from klamm.metadata.scram_arguments import parse_credential
 from klamm.server.config.broker_config import BrokerConfig, parse_overrides
-from klamm.server.config.sources.properties import parse_properties
 from klamm.server.config.unsupported import UnsupportedSettingError
 from klamm.server.config.values import ConfigError
+from klamm.system.properties import parse_properties
 
 NODE = "listeners=A://:1\nlistener.security.protocol.map=A:SASL_SSL\nsasl.enabled.mechanisms=PLAIN,OAUTHBEARER\n"
 VALIDATOR = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"

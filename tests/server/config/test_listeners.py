@@ -8,8 +8,8 @@ from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.definitions import parse
 from klamm.server.config.listeners import Endpoint, Listeners
 from klamm.server.config.setting import Origin, Setting
-from klamm.server.config.sources.properties import parse_properties
 from klamm.server.config.values import ConfigError
+from klamm.system.properties import parse_properties
 
 COMBINED = "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.bootstrap.servers=h:1\n"
 CONTROLLER = (

@@ -12,7 +12,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.no_effect import refuse_protection, warn_of_change
-from klamm.server.config.sources.properties import parse_properties
+from klamm.system.properties import parse_properties
 
 
 def warnings(properties: str, **more: str) -> tuple[str, ...]:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.sources.properties import parse_properties
 from klamm.server.config.unsupported import UnsupportedSettingError
+from klamm.system.properties import parse_properties
 
 NODE = "process.roles=broker\nnode.id=1\ncontroller.listener.names=C\ncontroller.quorum.bootstrap.servers=h:1\n"
 

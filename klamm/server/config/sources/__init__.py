@@ -1,4 +1,5 @@
 """The sources of a node's settings: properties files, environment variables, profiles and command-line options.
 
-Begin with `properties.py` and `environment.py`. `broker_config.py` in the parent package merges their results.
+Begin with `environment.py`. `system/properties.py` parses the files, and `broker_config.py` in the parent package
+merges all sources.
 """

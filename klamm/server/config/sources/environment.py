@@ -16,8 +16,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from klamm.server.config.definitions import broker_key, listener_base_name
-from klamm.server.config.sources.properties import PropertiesError, unescape_value
 from klamm.server.config.values import ConfigError
+from klamm.system.properties import PropertiesError, unescape_value
 from klamm.tuples import NamedTuple
 
 PREFIX: Final = "KAFKA_"

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from klamm.server.config.sources.properties import (
+from klamm.system.properties import (
     PropertiesError,
     Property,
     escape_value,
