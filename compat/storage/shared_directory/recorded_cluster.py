@@ -2,7 +2,8 @@
 
     python -m compat.shared_directory.recorded_cluster klamm-NAME KLAMM     # KLAMM is that release's command
 
-`tests/data/directories/cluster/NAME.tar.xz` has the folders `data` and `secure`, and what that release responded.
+`tests/data/directories/cluster/NAME.tar.xz` has the folders `data` and `secure`, the seed with which the cluster was
+started, and what that release responded.
 """
 
 from __future__ import annotations
@@ -37,6 +38,22 @@ SCHEMAS = {
 }
 """Releases up to 74bb4128 have changed the case of the last one's pattern."""
 _PARTITIONS = 3
+_SEED_FILE = "seed.toml"
+_SEED = """\
+[[topics]]
+name = "stock"
+partitions = 3
+config = { "cleanup.policy" = "compact" }
+records = [{ key = "tea", value = { cups = 3 } }, { key = "coffee", value = "sold out", partition = 1 }]
+
+[[groups]]
+name = "workers"
+type = "share"
+
+[[schemas]]
+subject = "notes-value"
+schema = '"string"'
+"""
 _FIRST_PORT = 7610
 """The controllers keep their ports for good, so these must be below those of outgoing connections."""
 
@@ -103,32 +120,41 @@ class Running:
             }
         )
         try:
-            partitions = [TopicPartition("orders", index, OFFSET_BEGINNING) for index in range(_PARTITIONS)]
-            consumer.assign(partitions)
-            records: dict[str, list[str]] = {str(index): [] for index in range(_PARTITIONS)}
-            ended = set()
-
-            def has_all() -> bool:
-                for message in consumer.consume(100, 0.05):
-                    if (error := message.error()) is None:
-                        records[str(message.partition())].append((message.value() or b"").decode())
-                    elif error.code() == KafkaError._PARTITION_EOF:
-                        ended.add(message.partition())
-                return len(ended) == _PARTITIONS
-
-            wait_until(has_all, "the ends of all partitions")
-            topic = consumer.list_topics("orders", 30).topics["orders"]
+            topics = consumer.list_topics(timeout=30).topics
             return {
                 "cluster": self._ready["cluster_id"],
                 "secret": stored_secret(self._folder / "secure"),
-                "records": records,
-                "replicas": [topic.partitions[index].replicas for index in range(_PARTITIONS)],
-                "offsets": [each.offset for each in consumer.committed(partitions, 30)],
+                "records": _values(consumer, "orders"),
+                "replicas": [topics["orders"].partitions[index].replicas for index in range(_PARTITIONS)],
+                "offsets": [each.offset for each in consumer.committed(_partitions("orders"), 30)],
                 "schemas": [self.http(broker, "/schemas") for broker in range(3)],
                 "ids": self.register(1),
+                **({"seeded": _values(consumer, "stock")} if "stock" in topics else {}),
             }
         finally:
             consumer.close()
+
+
+def _partitions(topic: str) -> list[TopicPartition]:
+    return [TopicPartition(topic, index, OFFSET_BEGINNING) for index in range(_PARTITIONS)]
+
+
+def _values(consumer: Consumer, topic: str) -> dict[str, list[str]]:
+    """Read a whole topic, and return the values of each partition."""
+    consumer.assign(_partitions(topic))
+    values: dict[str, list[str]] = {str(index): [] for index in range(_PARTITIONS)}
+    ended = set()
+
+    def has_all() -> bool:
+        for message in consumer.consume(100, 0.05):
+            if (error := message.error()) is None:
+                values[str(message.partition())].append((message.value() or b"").decode())
+            elif error.code() == KafkaError._PARTITION_EOF:
+                ended.add(message.partition())
+        return len(ended) == _PARTITIONS
+
+    wait_until(has_all, "the ends of all partitions")
+    return values
 
 
 @contextmanager
@@ -147,7 +173,8 @@ def started(command: Sequence[str], folder: Path, *options: str) -> Iterator[dic
 @contextmanager
 def running(command: Sequence[str], folder: Path) -> Iterator[Running]:
     options = "--port", "0", "--secure", "tls,scram,acl", "--secure-dir", "secure", "--registry", "0"
-    with started(command, folder, *options) as ready:
+    seed = ["--seed", _SEED_FILE] if (folder / _SEED_FILE).exists() else []
+    with started(command, folder, *options, *seed) as ready:
         yield Running(folder, ready)
 
 
@@ -157,6 +184,8 @@ def fill(cluster: Running) -> None:
     cluster.klamm("acls", "create", "--allow-principal", "carol", "--producer", "--topic", "orders")
     cluster.register(0)
     cluster.produce(10)
+    with Producer(cluster.login("admin")) as producer:  # a start must keep what was written after the seed
+        producer.produce("stock", "delivered", "cocoa", partition=2)
     consumer = Consumer({**cluster.login("admin"), "group.id": "readers"})
     consumer.commit(offsets=[TopicPartition("orders", n, n + 1) for n in range(_PARTITIONS)], asynchronous=False)
     consumer.close()
@@ -172,12 +201,13 @@ def main() -> None:
         folder = Path(directory)
         with started(command, folder, "--port", str(_FIRST_PORT)):  # with --secure, the system would choose the ports
             pass
+        (folder / _SEED_FILE).write_text(_SEED)
         with running(command, folder) as cluster:
             fill(cluster)
             (folder / READING).write_text(json.dumps(cluster.read(), indent=0))
         CLUSTERS.mkdir(exist_ok=True)
         with tarfile.open(CLUSTERS / f"{options.name}.tar.xz", "w:xz") as archive:
-            for name in ("data", "secure", READING):
+            for name in ("data", "secure", _SEED_FILE, READING):
                 archive.add(folder / name, name)
 
 
