@@ -52,11 +52,8 @@ $(VENV)/bin/python:
 		$(PYTHON) -m venv $(shell $(PYTHON) -c 'import ensurepip' 2>/dev/null || echo --without-pip) $(VENV) && \
 		mv $(VENV)/.unfinished $(VENV)/.created-by-make && trap - EXIT
 
-# Release 0.3 did not note who had created an environment. One that make has only used is therefore kept under a new name.
 discard-environment:
 	@if [ -e $(VENV)/.unfinished ] || [ -e $(VENV)/.created-by-make ]; then rm -rf $(VENV); \
-	elif [ -e $(VENV)/.installed ]; then old=$$(mktemp -d $(VENV).old.XXXXXX) && mv $(VENV) $$old && \
-		echo "$(VENV) had no Python 3.11 or newer, and was moved into $$old" >&2; \
 	else echo "$(VENV) has no Python 3.11 or newer, and may be your own: remove or rename it" >&2; exit 1; fi
 
 $(VENV)/.installed: $(INSTALLED_FROM) | $(VENV)/bin/python

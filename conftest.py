@@ -31,7 +31,6 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config: pytest.Config):
-    config.args[:] = [_current_path(argument, config.invocation_params.dir) for argument in config.args]
     if sys.platform == "linux" and os.geteuid() == 0 and not config.getoption("--as-root"):
         _obey_file_modes()
     if config.getoption("--many-descriptors") and sys.platform != "win32":
@@ -40,16 +39,6 @@ def pytest_configure(config: pytest.Config):
         from tests.times import Recorder
 
         config.pluginmanager.register(Recorder(path.absolute()))
-
-
-def _current_path(argument: str, directory: Path) -> str:
-    """Translate a path of release 0.1, such as compat/java, to its folder: compat/clients/java."""
-    path, separator, test = argument.partition("::")
-    former, compat = (directory / path).resolve(), Path(__file__).resolve().parent / "compat"
-    if former.exists() or not former.is_relative_to(compat):
-        return argument
-    moved = [each for folder in compat.iterdir() if (each := folder / former.relative_to(compat)).exists()]
-    return f"{moved[0]}{separator}{test}" if len(moved) == 1 else argument
 
 
 def _obey_file_modes():

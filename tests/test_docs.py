@@ -21,19 +21,12 @@ from tools.docs.pages import generated
 ROOT = Path(__file__).parents[1]
 PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("compat/**/*.md")])
 MANUAL = [page for page in PAGES if page.is_relative_to(ROOT / "docs")]
-MOVED = ["log-tools.md", "node.md", "proxy.md"]
-"""Earlier releases print these names, so a page that only links to the guide remains under each."""
-PRINTED = [*MOVED, *(f"guides/{name}" for name in MOVED), "reference/fault-rules.md", "reference/tools.md"]
 pages = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
 
 @cache
 def text(page):
     return page.read_text(encoding="utf-8")
-
-
-def is_generated(page):
-    return re.search(r"^<!-- Generated", text(page), re.MULTILINE) is not None
 
 
 @pages
@@ -50,8 +43,6 @@ def test_links(page):
 def test_modules_targets_and_files(page):
     for module in re.findall(r"python -m ((?:klamm|compat|tests|tools)(?:\.\w+)+)", text(page)):
         assert importlib.util.find_spec(module), module
-        path = ROOT / module.replace(".", "/")
-        assert path.is_dir() or path.with_suffix(".py").exists() or is_generated(page), f"{module} is a short name"
     for target in re.findall(r"(?:`|^ *)make ([a-z-]+)(?:`|  |$)", text(page), re.MULTILINE):
         assert re.search(rf"^{target}:", text(ROOT / "Makefile"), re.MULTILINE), target
     for path in re.findall(r"`((?:klamm|compat|tests|tools|docs)/[\w./-]*)`", text(page)):
@@ -67,13 +58,6 @@ def test_commands_that_are_not_run_have_valid_options(page):
         is_synopsis = "[" in line or "..." in line
         if not is_synopsis and words[0] in COMMANDS:
             parser(words[0]).parse_args(words)
-
-
-@pytest.mark.parametrize(
-    "name", ["kafka_python", "damage", "kill_loop", "cluster_tools", "release", "earlier_releases", "differential"]
-)
-def test_the_short_names_of_compats_commands_work(name):
-    assert importlib.util.find_spec(f"compat.{name}")
 
 
 def test_the_messages_of_troubleshooting_are_klamms():
@@ -130,11 +114,12 @@ def test_the_site_loads_nothing_from_other_hosts(page):
 def test_every_page_is_in_the_navigation():
     navigation = json.dumps(tomllib.loads(text(ROOT / "tools/docs/zensical.toml"))["project"]["nav"])
     listed = [ROOT / "docs" / name for name in re.findall(r'"([^"]+\.md)"', navigation)]
-    assert sorted([*listed, *(ROOT / "docs" / name for name in MOVED)]) == MANUAL
+    assert sorted(listed) == MANUAL
 
 
-def test_the_pages_that_releases_print_exist():
-    assert [name for name in PRINTED if not (ROOT / "docs" / name).exists()] == []
+def test_the_pages_that_the_source_names_exist():
+    named = {name for path in ROOT.glob("klamm/**/*.py") for name in re.findall(r"docs/[\w/-]+\.md", text(path))}
+    assert named and [name for name in named if not (ROOT / name).exists()] == []
 
 
 def test_the_overview_leads_to_every_guide():

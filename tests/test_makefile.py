@@ -97,8 +97,8 @@ def test_the_users_own_environment_is_never_deleted(checkout):
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", checkout / ".venv"], check=True)
     assert installs(checkout)
     (checkout / ".venv/bin/python").unlink()
-    assert installs(checkout)
-    assert len(list(checkout.glob(".venv.old.*/.venv/pyvenv.cfg"))) == 1
+    assert "remove or rename it" in make(checkout).stderr
+    assert (checkout / ".venv/pyvenv.cfg").exists()
 
 
 @pytest.mark.parametrize("target", [".venv/.installed", "clean"])

@@ -3,8 +3,8 @@
 A step has a name and an outcome, which is text or JSON that is the same in every run. Kafka's outcomes are in
 `outcomes.json` in the client's folder. Scripts therefore need no assertions, and cannot have wrong ones.
 
-    python -m compat.scripted [SCRIPT ...] --target klamm|kafka|HOST:PORT    # compare
-    python -m compat.scripted SCRIPT --target kafka --record                 # record real Kafka's outcomes
+    python -m compat.clients.scripted [SCRIPT ...] --target klamm|kafka|HOST:PORT    # compare
+    python -m compat.clients.scripted SCRIPT --target kafka --record                 # record real Kafka's outcomes
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Tests that each step of a Kafka Streams word count has the same outcome as on real Kafka.
 
 This covers the scripts `streams_at_least_once` and `streams_protocol`. To run the third one, use
-`python -m compat.scripted streams_exactly_once_v2`.
+`python -m compat.clients.scripted streams_exactly_once_v2`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Kills or pauses cluster nodes under load: `python -m compat.cluster_kill --target klamm|kafka --rounds 20`.
+"""Kills or pauses cluster nodes under load: `python -m compat.chaos.cluster_kill --target klamm|kafka --rounds 20`.
 
 Prints a table of the rounds, recovery times, and JSON totals. If a guarantee is violated or a time limit is exceeded,
 it exits with status 1 and keeps the nodes' directories.

@@ -1,4 +1,4 @@
-"""Kills and restarts a broker under load: `python -m compat.kill_loop --target klamm|kafka --rounds 20`.
+"""Kills and restarts a broker under load: `python -m compat.chaos.kill_loop --target klamm|kafka --rounds 20`.
 
 Prints a table of the rounds and JSON totals. If a guarantee is violated, it exits with status 1 and keeps the broker's
 directory.

@@ -1,4 +1,4 @@
-"""Partitions a cluster's network under load: `python -m compat.partitions --target klamm|kafka --rounds 30`.
+"""Partitions a cluster's network under load: `python -m compat.chaos.partitions --target klamm|kafka --rounds 30`.
 
 Needs root. Prints a table of the rounds, recovery times, and JSON totals. If a guarantee is violated or a time limit is
 exceeded, it exits with status 1 and keeps the nodes' directories.

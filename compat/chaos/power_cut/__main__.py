@@ -1,4 +1,4 @@
-"""Simulates power cuts on XFS: `python -m compat.power_cut [--target klamm|kafka] [--rounds 50]`.
+"""Simulates power cuts on XFS: `python -m compat.chaos.power_cut [--target klamm|kafka] [--rounds 50]`.
 
 In three of five rounds the broker syncs before every response, and in the others only in the background. Needs root,
 loop devices and xfsprogs. Prints a table and totals. Exits with status 1 and keeps the broker's files if a guarantee is

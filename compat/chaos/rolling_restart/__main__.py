@@ -1,4 +1,6 @@
-"""Restarts cluster nodes one by one under load: `python -m compat.rolling_restart --target klamm|kafka --times 2`.
+"""Restarts cluster nodes one by one under load.
+
+    python -m compat.chaos.rolling_restart --target klamm|kafka --times 2
 
 Prints a table of the restarts and JSON totals. Exits with status 1 if an application gets an error, a guarantee is
 violated or a time limit is exceeded.

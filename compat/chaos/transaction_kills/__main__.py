@@ -1,4 +1,4 @@
-"""Kills brokers and clients during transactions: `python -m compat.transaction_kills --rounds 100`.
+"""Kills brokers and clients during transactions: `python -m compat.chaos.transaction_kills --rounds 100`.
 
 Exits with status 1 if an input is lost or processed twice.
 """

@@ -1,6 +1,6 @@
 """Run kafka-python's own integration tests against a target, and check the results against this folder's lists.
 
-    python -m compat.kafka_python.integration --target klamm|kafka [-- pytest arguments]
+    python -m compat.clients.kafka_python.integration --target klamm|kafka [-- pytest arguments]
 
 The tests are downloaded from PyPI.
 """

@@ -1,7 +1,7 @@
 """Run sarama's own functional tests on five brokers behind toxiproxy, and check the results against this folder's
 lists.
 
-    python -m compat.sarama.functional --target klamm|kafka [--short] [--run REGEX] [--log FILE]
+    python -m compat.clients.sarama.functional --target klamm|kafka [--short] [--run REGEX] [--log FILE]
 
 The tests and toxiproxy are downloaded from the Go module proxy and run unchanged. The tests expect brokers at
 127.0.0.1:29091 to 29095, and a `docker` command that stops and starts them. `functional_environment.py` provides both.

@@ -18,7 +18,7 @@ from compat.clusters.cluster_tools.run import KINDS, differences, play, record, 
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m compat.cluster_tools", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m compat.clusters.cluster_tools", description=__doc__)
     parser.add_argument("layout", choices=sorted(LAYOUTS))
     parser.add_argument("parts", nargs="*", help="some parts of the scenario; all by default")
     parser.add_argument("--target", choices=sorted(KINDS), default="klamm")

@@ -1,6 +1,6 @@
 """Tests that Kafka's admin tools print the same for three klamm nodes as they did for real Kafka (`recorded/`).
 
-`python -m compat.cluster_tools LAYOUT --target kafka --record` updates the recording.
+`python -m compat.clusters.cluster_tools LAYOUT --target kafka --record` updates the recording.
 """
 
 from __future__ import annotations

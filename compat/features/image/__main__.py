@@ -64,7 +64,9 @@ def try_out(engine: Engine, image: str, platform: str = "") -> str:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser("python -m compat.image", description="Build the image of klamm and try it.")
+    parser = argparse.ArgumentParser(
+        "python -m compat.features.image", description="Build the image of klamm and try it."
+    )
     parser.add_argument("--base", default="", metavar="IMAGE", help="base image (default: that of the Dockerfile)")
     parser.add_argument(
         "--base-from-packages", action="store_true", help="make the base from Debian's packages, without a registry"

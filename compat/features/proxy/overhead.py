@@ -1,4 +1,4 @@
-"""Measures the proxy's overhead: `python -m compat.proxy.overhead [SECONDS] [ROUNDS]`.
+"""Measures the proxy's overhead: `python -m compat.features.proxy.overhead [SECONDS] [ROUNDS]`.
 
 Rounds alternate between connecting to klamm directly and through the proxy, which runs with `--show none`. The proxy,
 the broker and the load share one machine.

@@ -1,4 +1,4 @@
-"""`python -m compat.proxy.record` records the sessions again, by running Kafka's tools against real Kafka.
+"""`python -m compat.features.proxy.record` records the sessions again, by running Kafka's tools against real Kafka.
 
 Each session is a function, and its recording is written to `sessions/NAME.trace`.
 """

@@ -25,7 +25,7 @@ def table(results: Mapping[str, Sequence[Outcome]]) -> str:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m compat.restarts", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m compat.features.restarts", description=__doc__)
     parser.add_argument("restarts", nargs="*", metavar="RESTART", help=f"default: all of {', '.join(RESTARTS)}")
     parser.add_argument("--target", choices=("klamm", "kafka"), default="klamm")
     parser.add_argument("--library", action="append", choices=LIBRARIES, help="default: all")

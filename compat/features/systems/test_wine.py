@@ -52,9 +52,9 @@ def test_klamms_own_tests(windows_python):
         (*PYTEST, "compat/clients/test_clients.py", "--client", "java"),
         (*PYTEST, "compat/clients/java/test_share_consumers.py", "compat/clients/franz_go/test_transactions.py"),
         (*PYTEST, "compat/apps/streams"),
-        ("-m", "compat.kill_loop", "--target", "klamm", "--rounds", "20"),
+        ("-m", "compat.chaos.kill_loop", "--target", "klamm", "--rounds", "20"),
         # Kafka on Linux and klamm on Windows take turns on one directory.
-        ("-m", "compat.shared_directory", "--turns", "2", "--size", "1"),
+        ("-m", "compat.storage.shared_directory", "--turns", "2", "--size", "1"),
     ],
     ids=["clients", "share groups and transactions", "streams", "kills", "in turns with Kafka"],
 )

@@ -1,7 +1,7 @@
 """Records Kafka's responses for all cases, so that a server can be compared with them without Java.
 
-python -m compat.differential.recording              # record the cases that are new or changed
-python -m compat.differential.recording 'fetch.*'    # record these again
+python -m compat.kit.differential.recording              # record the cases that are new or changed
+python -m compat.kit.differential.recording 'fetch.*'    # record these again
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from compat.kit.differential.recorded import ADVERTISED, FOLDER, SUFFIX, Recorde
 from compat.kit.differential.step import ON_CONTROLLER, STOPPED
 from klamm.kproto.release import KAFKA_VERSION
 
-COMMAND: Final = "python -m compat.differential.recording"
+COMMAND: Final = "python -m compat.kit.differential.recording"
 
 
 class Outdated(Exception):

@@ -1,4 +1,4 @@
-"""`python -m compat.kfake CARD.json` runs the whole kit against kfake and writes its score card."""
+"""`python -m compat.kit.kfake CARD.json` runs the whole kit against kfake and writes its score card."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`python -m compat.controller_records` regenerates tests/data/controller_records/ with real Kafka."""
+"""`python -m compat.recording.controller_records` regenerates tests/data/controller_records/ with real Kafka."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`python -m compat.group_facts` writes tests/data/groups/*.jsonl.gz."""
+"""`python -m compat.recording.group_facts` writes tests/data/groups/*.jsonl.gz."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`python -m compat.release VERSION [STEP]` updates klamm to a Kafka release in four steps, or runs one step."""
+"""`python -m compat.recording.release VERSION [STEP]` updates klamm to a Kafka release, or runs one of the steps."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ STEPS = ("record", "diff", "write", "try")
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(prog="python -m compat.release", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m compat.recording.release", description=__doc__)
     parser.add_argument("version", help="a release of Apache Kafka, such as 4.4.0")
     parser.add_argument("step", nargs="?", choices=STEPS, help="only this step (default: all, in this order)")
     parser.add_argument("--out", type=Path, metavar="PATH", help="record: the folder of the corpus; diff: the page")

@@ -1,4 +1,4 @@
-"""Compares klamm's log compaction with Kafka's: `python -m compat.compaction --records 100000`.
+"""Compares klamm's log compaction with Kafka's: `python -m compat.storage.compaction --records 100000`.
 
 Prints each round's input and result, and klamm's time relative to Kafka's. If the results differ, it exits with status
 1 and keeps the directories.

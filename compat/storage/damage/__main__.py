@@ -1,4 +1,4 @@
-"""Compares how klamm and Kafka recover damaged logs: `python -m compat.damage --copies 500 --seed 1`.
+"""Compares how klamm and Kafka recover damaged logs: `python -m compat.storage.damage --copies 500 --seed 1`.
 
 Needs Java 17 and Maven. Prints a table, and exits with status 1 if a difference is unexplained.
 """
@@ -21,7 +21,7 @@ from compat.storage.damage.run import VERDICTS, Verdict, judge_copies, table, un
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    parser = argparse.ArgumentParser(prog="python -m compat.damage", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m compat.storage.damage", description=__doc__)
     parser.add_argument("--copies", type=int, default=500, help="damaged partition directories (default: %(default)s)")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--only", type=int, nargs="+", metavar="NUMBER", help="these copies of the seed, nothing else")

@@ -1,4 +1,4 @@
-"""`python -m compat.damage.corpus` writes tests/data/damage/corpus.jsonl.xz: damaged logs with Kafka's results.
+"""`python -m compat.storage.damage.corpus` writes tests/data/damage/corpus.jsonl.xz: damaged logs with Kafka's results.
 
 It has one copy for each kind of damage, so that `make test-all` can check these results without a JVM.
 """

@@ -1,4 +1,4 @@
-"""`python -m compat.damage.page` generates docs/internals/recovery.md from `reasons.py`."""
+"""`python -m compat.storage.damage.page` generates docs/internals/recovery.md from `reasons.py`."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ Neither klamm nor Kafka can detect these kinds of damage:
 
 ## How this is tested
 
-`python -m compat.damage` damages hundreds of copies of a log that Kafka wrote. Each copy is recovered by Kafka's log
-classes, klamm's log classes, a Kafka broker and a klamm broker. The results must agree in the log's bytes, index
-entries, producers, epochs, aborted transactions and offsets, and in the responses to a consumer.
+`python -m compat.storage.damage` damages hundreds of copies of a log that Kafka wrote. Each copy is recovered by
+Kafka's log classes, klamm's log classes, a Kafka broker and a klamm broker. The results must agree in the log's bytes,
+index entries, producers, epochs, aborted transactions and offsets, and in the responses to a consumer.
 
 klamm's result is also checked on its own. Every batch with a valid CRC must be one that was written, every index entry
 must point to its batch, and the responses must match the files.

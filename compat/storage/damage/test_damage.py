@@ -49,7 +49,7 @@ def test_files_of_a_node(tmp_path: Path) -> None:
 
 
 def test_the_page_is_that_of_the_table() -> None:
-    assert PAGE.read_text() == page(), "run python -m compat.damage.page"
+    assert PAGE.read_text() == page(), "run python -m compat.storage.damage.page"
 
 
 # -- calibration: the comparison must report a fault that is injected into klamm --

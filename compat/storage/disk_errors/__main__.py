@@ -1,4 +1,4 @@
-"""Runs klamm and real Kafka through the same disk failures: `python -m compat.disk_errors [SCENARIO ...]`.
+"""Runs klamm and real Kafka through the same disk failures: `python -m compat.storage.disk_errors [SCENARIO ...]`.
 
 `--record` writes Kafka's behaviour to `kafka.json`, with which the tests compare klamm. Exits with status 1 if
 acknowledged data was lost or changed, or if the brokers differ in a way that `known.py` does not list.

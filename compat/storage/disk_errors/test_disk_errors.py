@@ -1,6 +1,7 @@
 """Compares klamm's behaviour under disk failures with Kafka's recording, and tests that data loss is detected.
 
-`--target kafka` runs the scenarios on Kafka (about 2 minutes), and `python -m compat.disk_errors` runs them on both.
+`--target kafka` runs the scenarios on Kafka (about 2 minutes), and `python -m compat.storage.disk_errors` runs them
+on both.
 """
 
 from __future__ import annotations

@@ -1,5 +1,6 @@
-"""Compares `klamm log dump` with kafka-dump-log on new directories: `python -m compat.dump_log [--damaged N] [--seed N]
-[--keep DIR]`.
+"""Compares `klamm log dump` with kafka-dump-log on new directories.
+
+python -m compat.storage.dump_log [--damaged N] [--seed N] [--keep DIR]
 """
 
 from __future__ import annotations
@@ -65,7 +66,7 @@ def compare_damaged(tools: Tools, directory: Path, seeds: range, report: Report)
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m compat.dump_log", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m compat.storage.dump_log", description=__doc__)
     parser.add_argument("--seed", type=int, default=1, help="of the data and of the damage (default: 1)")
     parser.add_argument("--size", type=at_least_one, default=1, help="scales the numbers of records (default: 1)")
     parser.add_argument("--damaged", type=int, default=200, help="number of damaged copies (default: 200)")

@@ -1,4 +1,6 @@
-"""Checks that `klamm log repair` makes damaged directories usable: `python -m compat.dump_log.repairing [--rounds N]`.
+"""Checks that `klamm log repair` makes damaged directories usable.
+
+    python -m compat.storage.dump_log.repairing [--rounds N]
 
 Each round damages several files of a directory at random and repairs it. Then `klamm log verify` must pass, no segment
 bytes may be lost, and Kafka and klamm must start on copies of the directory and serve the same records.
@@ -150,7 +152,7 @@ def play(source: Path, seed: int) -> str:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m compat.dump_log.repairing", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m compat.storage.dump_log.repairing", description=__doc__)
     parser.add_argument("--rounds", type=at_least_one, default=10, help="(default: 10)")
     parser.add_argument("--seed", type=int, default=1, help="of the data and of the first round (default: 1)")
     args = parser.parse_args()

@@ -1,4 +1,4 @@
-"""`python -m compat.shared_directory` runs klamm and real Kafka alternately on one data directory, and prints a table.
+"""`python -m compat.storage.shared_directory` runs klamm and real Kafka in turns on one data directory.
 
 In one scenario Kafka creates the directory, and in the other klamm does. If the brokers return different data or a file
 is invalid, it exits with status 1 and keeps the directory.

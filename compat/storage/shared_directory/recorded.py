@@ -1,7 +1,7 @@
 """Records a data directory of an earlier release, together with that broker's responses about its data.
 
-    python -m compat.shared_directory.recorded kafka-4.3.1                # a release of Kafka
-    python -m compat.shared_directory.recorded klamm-NAME --klamm DIR     # a checkout of klamm
+    python -m compat.storage.shared_directory.recorded kafka-4.3.1                # a release of Kafka
+    python -m compat.storage.shared_directory.recorded klamm-NAME --klamm DIR     # a checkout of klamm
 
 `tests/data/directories/NAME.tar.xz` has the directory `data` and the responses (see `reading.py`).
 """

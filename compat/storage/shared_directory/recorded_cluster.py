@@ -1,6 +1,6 @@
 """The directories of a secured cluster of three brokers with a Schema Registry, as an earlier release wrote them.
 
-    python -m compat.shared_directory.recorded_cluster klamm-NAME KLAMM     # KLAMM is that release's command
+    python -m compat.storage.shared_directory.recorded_cluster klamm-NAME KLAMM     # KLAMM is that release's command
 
 `tests/data/directories/cluster/NAME.tar.xz` has the folders `data` and `secure`, the seed with which the cluster was
 started, and what that release responded.

@@ -1,6 +1,6 @@
 """Records the directory of an earlier klamm release that was killed after a long history.
 
-    python -m compat.shared_directory.recorded_history klamm-NAME DIR     # DIR is a checkout of klamm
+    python -m compat.storage.shared_directory.recorded_history klamm-NAME DIR     # DIR is a checkout of klamm
 
 Such a directory has what a node writes to shorten its next startup: resume points, compacted internal topics and early
 metadata snapshots. `tests/data/directories/history/NAME.tar.xz` has the directory `data` and that release's responses.

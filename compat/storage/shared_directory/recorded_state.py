@@ -1,7 +1,7 @@
 """Records what an earlier klamm release stores besides records: groups of all types, transactions, feature levels,
 configs, ACLs, quotas, users and schemas.
 
-    python -m compat.shared_directory.recorded_state klamm-NAME DIR     # DIR is a checkout of klamm
+    python -m compat.storage.shared_directory.recorded_state klamm-NAME DIR     # DIR is a checkout of klamm
 
 `tests/data/directories/state/NAME.tar.xz` has the directory `data` and that release's responses about it.
 """

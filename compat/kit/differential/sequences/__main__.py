@@ -15,7 +15,7 @@ _SEQUENCES_PER_RESTART: Final = 50
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m compat.differential.sequences", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m compat.kit.differential.sequences", description=__doc__)
     parser.add_argument("--kind", action="append", choices=list(KINDS), help="can be repeated (default: all)")
     parser.add_argument("--seed", type=int, default=0, help="the first seed (default: 0)")
     parser.add_argument("--count", type=int, default=1, help="the number of seeds for each kind (default: 1)")
