@@ -25,7 +25,7 @@ IS_NEW_ENOUGH := "import sys; sys.exit(sys.version_info < (3, 11))"
 TYPES := types-linux types-darwin types-win32
 SOAK := soak-tests soak-seeds soak-mutants soak-compat soak-kills soak-image soak-packages soak-systems soak-newest
 
-.PHONY: help run test changed test-all check lint types contracts surface docs wheel wheels archive archives image compat bench clean soak
+.PHONY: help run test changed test-all check lint types contracts docs wheel wheels archive archives image compat bench clean soak
 .PHONY: discard-environment $(TYPES) $(SOAK)
 
 # The tests start hundreds of processes. Without stored bytecode, each compiles klamm again.
@@ -105,9 +105,6 @@ types: $(TYPES) ## mypy, for Linux, macOS and Windows
 contracts: $(STAMP) ## check which package may import which
 	$(BIN)/lint-imports --no-logo
 
-surface: $(STAMP) ## check that every recorded command, option and public name still exists
-	$(BIN)/python -m compat.features.earlier_releases.surface
-
 # Zensical takes over the .cache directory next to its configuration, and the one here holds Kafka's jars.
 docs: $(STAMP) ## build the manual as build/docs/site/index.html; fails on a broken link or anchor
 	rm -rf build/docs
@@ -169,7 +166,6 @@ soak-compat: $(STAMP) $(VENV)/.kerberos-installed
 	$(BIN)/python -m pytest compat/features/console --soak -p no:cacheprovider # Chromium fails if networks change
 	$(BIN)/python -m pytest compat/features/proxy -p no:cacheprovider --target kafka
 	$(BIN)/python -m compat.clients.kafka_python.new_consumers
-	$(BIN)/python -m compat.features.earlier_releases --all
 
 soak-kills: $(STAMP)
 	$(BIN)/python -m compat.chaos.kill_loop --target klamm --rounds 20

@@ -116,7 +116,7 @@ def _passes(*command):
 
 def passes(plan):
     """Run the plan, the cheapest checks first, until one fails."""
-    if not _passes("make", "-s", "-j", "2", "lint", "contracts", "types", "surface", "docs"):
+    if not _passes("make", "-s", "-j", "2", "lint", "contracts", "types", "docs"):
         return False
     if plan.files_to_lint and not _passes(".ci/lint", *plan.files_to_lint):
         return False

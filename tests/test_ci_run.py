@@ -28,7 +28,7 @@ echo "$0 $*" >>commands
 case "$0 $*" in *"$FAILING"*) exit 1; esac
 """
 CHEAP = {"install", "quick", "install-dev", "lint", "types", "docs"}
-EXPENSIVE = {"slow", "compat", "packages", "wheel", "releases", "console", "kafka-python", "pure-python"}
+EXPENSIVE = {"slow", "compat", "packages", "wheel", "promises", "console", "kafka-python", "pure-python"}
 
 
 class Run(NamedTuple):
@@ -66,12 +66,9 @@ def test_all_leaves_out_nothing_that_landing_does(ci_run):
     landing, whole = ci_run(), ci_run("all")
     assert (landing.status, landing.passed) == (0, CHEAP | EXPENSIVE)
     assert (whole.status, whole.passed) == (0, CHEAP | EXPENSIVE | {"clippy"})
-    for option in ("--landing", "--newest"):
-        assert option in landing.commands
-        assert option not in whole.commands
+    assert "--landing" in landing.commands
+    assert "--landing" not in whole.commands
     assert ".ci/lint --clippy a.rs" in whole.commands
-    for check in ("earlier_releases.packages", "earlier_releases.comparison", "earlier_releases"):
-        assert check in landing.commands.replace("compat.features.", "").split()
 
 
 def test_a_run_fails_if_the_steps_in_its_background_are_killed(ci_run, tmp_path):
@@ -92,7 +89,12 @@ def test_a_cheap_check_that_fails_stops_the_run(ci_run, command, step):
 
 @pytest.mark.parametrize(
     ("command", "step"),
-    [("--tier slow", "slow"), ("jvm/check", "packages"), ("comparison", "releases"), ("need chromium", "console")],
+    [
+        ("--tier slow", "slow"),
+        ("jvm/check", "packages"),
+        ("--in compat/promises", "promises"),
+        ("need chromium", "console"),
+    ],
 )
 def test_any_command_of_a_later_step_fails_the_run_but_the_other_steps_go_on(ci_run, command, step):
     run = ci_run(failing=command)

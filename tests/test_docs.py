@@ -3,18 +3,17 @@
 import importlib.util
 import json
 import re
-import shlex
 import tomllib
 from functools import cache
 from pathlib import Path
 
 import pytest
 
-from compat.features.programs.pages import blocks
+from compat.features.programs.pages import unrun_commands
 from compat.kit.pages import DEFAULT, KLAMM, anchor
 from compat.kit.text import share
 from klamm import testing
-from klamm.cli.main import COMMANDS, parser
+from klamm.cli.main import parser
 from klamm.kproto import errors
 from tools.docs.pages import generated
 
@@ -51,13 +50,8 @@ def test_modules_targets_and_files(page):
 
 @pages
 def test_commands_that_are_not_run_have_valid_options(page):
-    commands = re.findall(r"^    (klamm \w[^#|>\n]*)", text(page).replace("\\\n", ""), re.MULTILINE)
-    commands += re.findall(r"^(klamm \w[^#|>\n]*)", blocks(page, "bash").replace("\\\n", ""), re.MULTILINE)
-    for line in commands:
-        words = shlex.split(line.partition("   ")[0])[1:]
-        is_synopsis = "[" in line or "..." in line
-        if not is_synopsis and words[0] in COMMANDS:
-            parser(words[0]).parse_args(words)
+    for words in unrun_commands(text(page)):
+        parser(words[0]).parse_args(words)
 
 
 def test_the_messages_of_troubleshooting_are_klamms():

@@ -11,6 +11,7 @@ import pytest
 
 from compat.bench.histories import HISTORIES
 from compat.harness.waiting import wait_until
+from compat.promises import RELEASES
 from compat.storage.builder import GROUPS, Builder
 from compat.storage.directory import SharedDirectory
 from compat.storage.reading import differences, read_all
@@ -23,7 +24,13 @@ def _names(folder: Path) -> list[str]:
     return sorted(file.name.partition(".tar")[0] for file in folder.glob("*.tar.xz"))
 
 
-ONLY_READ = ("klamm-c932d5b", "klamm-74bb4128", "klamm-d0963003", "klamm-9b5eb930")
+def test_every_release_has_its_recordings() -> None:
+    assert set(_names(RECORDED)) >= {f"klamm-{commit}" for commit in RELEASES}
+    for folder in (STATES, recorded_history.HISTORIES, recorded_cluster.CLUSTERS):
+        assert f"klamm-{RELEASES[0]}" in _names(folder)
+
+
+ONLY_READ = [f"klamm-{commit}" for commit in RELEASES[1:-1] if commit != "2579f704"]
 """`.ci/run` reads these, and writes to the others: Kafka's, the oldest, the newest, and the first with partitions that
 have no segment.
 """

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from compat.features.earlier_releases import RELEASES
+from compat.promises import RELEASES
 from klamm import __version__
 from tools.release import programs
 from tools.release.programs import ROOT

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import subprocess
 import sys
 from pathlib import Path
 
-WITH_OWN_TESTS = ("containers.md", "python-frameworks.md", "faststream.md", "quix-streams.md", "fastapi.md")
-"""The last three pages exist only in earlier releases."""
+WITH_OWN_TESTS = ("containers.md", "python-frameworks.md")
 PRELUDE = """
 set -euo pipefail
 trap 'echo "failed: $BASH_COMMAND" >&2' ERR
@@ -28,7 +28,29 @@ klamm() {
 
 
 def blocks(page: Path, language: str) -> str:
-    return "\n".join(re.findall(rf"^```{language}\n(.*?)^```$", page.read_text("utf-8"), re.MULTILINE | re.DOTALL))
+    return blocks_in(page.read_text("utf-8"), language)
+
+
+def blocks_in(text: str, language: str) -> str:
+    return "\n".join(re.findall(rf"^```{language}\n(.*?)^```$", text, re.MULTILINE | re.DOTALL))
+
+
+def unrun_commands(text: str) -> list[list[str]]:
+    """Return the arguments of each `klamm` command in a page's indented and ```bash blocks, which no test runs."""
+    lines = re.findall(r"^    (klamm \w[^#|>\n]*)", text.replace("\\\n", ""), re.MULTILINE)
+    lines += re.findall(r"^(klamm \w[^#|>\n]*)", blocks_in(text, "bash").replace("\\\n", ""), re.MULTILINE)
+    without_synopses = [line for line in lines if "[" not in line and "..." not in line]
+    commands = [shlex.split(line.partition("   ")[0])[1:] for line in without_synopses]
+    return [words for words in commands if not words[0].startswith("kafka-")]
+
+
+def run_commands(script: str, folder: Path) -> None:
+    run_isolated(PRELUDE + script, folder)
+
+
+def run_python(source: str, folder: Path) -> None:
+    (folder / "test_page.py").write_text(source, encoding="utf-8")
+    run_commands(f"{'pytest' if 'def test_' in source else 'python'} test_page.py", folder)
 
 
 def run_isolated(script: str, folder: Path) -> None:

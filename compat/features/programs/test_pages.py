@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from compat.features.programs.pages import PRELUDE, blocks, pages_of, run_isolated
+from compat.features.programs.pages import blocks, pages_of, run_commands, run_python
 from compat.harness.kafka_jars import ROOT
 
 PAGES = pages_of(ROOT)
@@ -21,19 +21,17 @@ PAGES = pages_of(ROOT)
 @pytest.mark.needs("unshare", "ip", "curl", "jq")
 @pytest.mark.parametrize("page", [page for page in PAGES if blocks(page, "sh")], ids=lambda page: page.name)
 def test_commands(page: Path, tmp_path: Path) -> None:
-    run_isolated(PRELUDE + blocks(page, "sh"), tmp_path)
+    run_commands(blocks(page, "sh"), tmp_path)
 
 
 @pytest.mark.needs("unshare", "ip")
 @pytest.mark.parametrize("page", [page for page in PAGES if blocks(page, "python")], ids=lambda page: page.name)
 def test_python(page: Path, tmp_path: Path) -> None:
-    source = blocks(page, "python")
-    (tmp_path / "test_page.py").write_text(source, encoding="utf-8")
-    run_isolated(f"{PRELUDE}{'pytest' if 'def test_' in source else 'python'} test_page.py", tmp_path)
+    run_python(blocks(page, "python"), tmp_path)
 
 
 @pytest.mark.needs("unshare", "ip")
 @pytest.mark.parametrize("script", ["klamm start --memory --brokers 0", "klamm topics list --timeout 0.1 | cat"])
 def test_a_failing_command_is_noticed(script: str, tmp_path: Path) -> None:
     with pytest.raises(subprocess.CalledProcessError):
-        run_isolated(f"{PRELUDE}{script}\ntrue", tmp_path)
+        run_commands(f"{script}\ntrue", tmp_path)
