@@ -57,6 +57,7 @@ def _upload(tarball: Path) -> str:
     if subprocess.run(command, check=False).returncode:
         raise Failed(
             "npm failed with the error above. If that is ENEEDAUTH, E401 or E404, it needs `npm login`, or in the "
-            "workflow, release.yml as the package's trusted publisher with the permission to run `npm publish`."
+            "workflow, release.yml as the package's trusted publisher with the permission to run `npm publish`. A new "
+            "trusted publisher expires after 48 hours without a publication: see RELEASING.md."
         )
     return PUBLISHED

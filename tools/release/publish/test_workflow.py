@@ -145,6 +145,7 @@ def test_a_missing_trusted_publisher_is_named(servers, release):
     servers.npm.trusting.clear()
     done = release.workflow("npm", "pypi")
     assert (done.status, servers.writes) == (1, []) and "permission to run `npm publish`" in done.output
+    assert "expires after 48 hours" in done.output
     servers.npm.trusting = set(PACKAGES)
     assert release.workflow("npm").results == ["published"] * 6
 
