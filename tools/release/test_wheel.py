@@ -199,20 +199,29 @@ def test_values_by_schema(programs: Path, tmp_path: Path) -> None:
     check_values_by_schema(programs, tmp_path)
 
 
+def older_project(folder: Path, *libraries: str) -> Path:
+    """Return the folder with the programs of a new environment that has these libraries."""
+    uv("venv", folder / ".venv")
+    programs = folder / ".venv/bin"
+    uv("pip", "install", "--python", programs / "python", "--constraints", upper_bounds(folder), "pip", *libraries)
+    return programs
+
+
 @pytest.mark.timeout(300)
-def test_the_manuals_commands_keep_a_projects_older_libraries(wheel: Path, tmp_path: Path) -> None:
-    programs, bounds = tmp_path / ".venv/bin", upper_bounds(tmp_path)
-    uv("venv", programs.parent)
-    uv("pip", "install", "--python", programs / "python", "--constraints", bounds, "pip", *OLDER_LIBRARIES)
+def test_the_manuals_constraints_keep_what_a_new_library_would_upgrade(wheel: Path, tmp_path: Path) -> None:
+    programs = older_project(tmp_path, "cffi==1.17.1")
     before = versions(programs)
-
-    plain = run(programs / "pip", "install", "--quiet", "--dry-run", "--report", "-", "--constraint", bounds, wheel)
-    upgraded = before.keys() & {canonicalize_name(each["metadata"]["name"]) for each in json.loads(plain)["install"]}
-    assert upgraded == {"protobuf"}, "the manual names the libraries that a plain installation upgrades"
-
     section = (ROOT / "docs/reference/platforms.md").read_text("utf-8").split("## Keeping your project's versions")[1]
     commands = section.split("```")[1].removeprefix("bash").replace("../klamm", f"--no-compile {wheel.as_uri()}")
-    run("sh", "-ec", commands, cwd=tmp_path, env={"PIP_CONSTRAINT": bounds})
+    run("sh", "-ec", commands, cwd=tmp_path, env={"PIP_CONSTRAINT": upper_bounds(tmp_path)})
+    assert before.items() < versions(programs).items()
+
+
+@pytest.mark.timeout(300)
+def test_a_plain_installation_keeps_a_projects_older_libraries(wheel: Path, tmp_path: Path) -> None:
+    programs = older_project(tmp_path, *OLDER_LIBRARIES)
+    before = versions(programs)
+    run(programs / "pip", "install", "--no-compile", "--constraint", upper_bounds(tmp_path), wheel)
     assert before.items() < versions(programs).items()
     run(programs / "pip", "check")
 
