@@ -25,7 +25,7 @@ from klamm.schemas.avro.from_json import BRANCH, FromJson, branch_name, fitting,
 from klamm.schemas.avro.from_python import CuttingTimes
 from klamm.schemas.avro.matching import Matcher
 from klamm.schemas.avro.schema import NAMED, PRIMITIVES, AvroSchema
-from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
+from klamm.schemas.budget import CHARACTERS_PER_ITEM, ITEMS_MAX, enter, leave, spend
 from klamm.schemas.values import MismatchError, shown_real, with_native_bytes
 
 _CONTAINERS_PER_CALL: Final = 50
@@ -65,6 +65,10 @@ class AvroCodec:
         except (EOFError, IndexError, OverflowError, StopIteration, UnicodeError) as error:
             reason = "it ends too early" if isinstance(error, EOFError | StopIteration) else error
             raise ValueError(f"the data does not match its Avro schema: {reason}") from None
+        except ValueError as error:
+            if "FASTAVRO_MAX_ZERO_BYTE_ITEMS" in str(error):  # raising that limit would not help, as klamm's is lower
+                spend(ITEMS_MAX + 1)
+            raise
         finally:
             _reading.reset(token)
         if stream.tell() != len(data):
