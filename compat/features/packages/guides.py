@@ -8,6 +8,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 from compat.harness.kafka_jars import ROOT
 from tools.release.programs import run
@@ -15,7 +16,7 @@ from tools.release.programs import run
 GREEN = {"node": r"pass 1\n", "go": r"\nok\s+shop", "java": r"Tests run: 1, Failures: 0, Errors: 0"}
 """What each guide's test runner prints if the first test passes."""
 NOBODY = 65534
-USER = {"user": NOBODY, "group": NOBODY, "extra_groups": []} if os.getuid() == 0 else {}
+USER: dict[str, Any] = {"user": NOBODY, "group": NOBODY, "extra_groups": []} if os.getuid() == 0 else {}
 SOURCES = ("klamm", "compat", "clients", "tools", "hatch_build.py", "pyproject.toml", "README.md", "LICENSE")
 NETWORK = re.compile(r"(?i)proxy|cert|_ca_|index|registry")
 QUICK_JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
@@ -25,8 +26,8 @@ QUICK_GO = "'-gcflags=all=-N -l -dwarf=false'"
 
 def script_of(guide: str) -> tuple[list[str], str]:
     """Return the shell lines in a guide's text, and a script that also writes each block that follows a file name."""
-    section = re.search(r"^## Installation\n(.*?)^##", guide, re.M | re.S)[1]
-    commands, script = [], []
+    (section,) = re.findall(r"^## Installation\n(.*?)^##", guide, re.M | re.S)
+    commands, script = list[str](), []
     for name, language, text in re.findall(r"(?:`([\w./]+)`:\n\n)?```(\w+)\n(.*?)```\n", section, re.S):
         assert name or language == "bash", f"a {language} block follows no file name"
         commands += [] if name else text.splitlines()
