@@ -45,7 +45,7 @@ def shell(home: Path, folder: str, script: str) -> str:
     done = subprocess.run(["bash", "-ec", f"mkdir -p {folder}; cd {folder}\n{script}"], cwd=home, env=kept | env,
                           stdin=subprocess.DEVNULL, capture_output=True, text=True, **USER)  # fmt: skip
     assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-4000:]
-    return done.stdout
+    return str(done.stdout)
 
 
 @contextmanager
