@@ -54,8 +54,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--config", type=Path, metavar="FILE", help="these options as a TOML file; the command line overrides it")
     add("--quick", action="store_true", help="try only the faults that find the most bugs, and list the others")
     add("--exactly-once", action="store_true", help="also fail for duplicates and for reading aborted records")
-    add("--strict", action="store_true", help="like --fail-on untested, except for the gaps that upgrades have added")
-    text = "also fail for a verdict such as reordered or untested, or for the fault missing-field; can be repeated"
+    add("--strict", action="store_true", help="also fail for every gap (something not tested) that is not accepted")
+    text = "also fail for a verdict such as reordered, blocked or crashed; can be repeated"
     add("--fail-on", **many, metavar="VERDICT", help=text)
     add("--accept", type=Path, metavar="FILE", help="known findings that do not fail, as lines or as a --json file")
     add("--replay", action="append", metavar="FAULT", help="run only this fault, and print its timeline")
@@ -124,7 +124,7 @@ def run(given: argparse.Namespace) -> int:
         _check_result_files(args)
         options = _options(args)
         accepted = read_accepted("--accept", args.accept)
-        policy = Policy(accepted, args.exactly_once, args.strict, read_fail_on("--fail-on", args.fail_on))
+        policy = Policy(accepted, args.exactly_once, args.strict, read_fail_on(args.fail_on))
         options = options._replace(failing=policy.failing)
         replay_of = partial(_replay, given)
         interrupt_once_on_stop()

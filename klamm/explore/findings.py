@@ -35,7 +35,6 @@ class Outcome(NamedTuple):
     - `records` are the affected output records, and `output` the last lines that the application or the check printed.
     - `timeline` counts its seconds from the beginning of the run.
     - `new_topics` are the output topics that the clean runs have not written, such as one for dead letters.
-    - `former_verdict` is what an earlier release called this finding, so accept files may have it.
     - `reason` and `also` are those of the `Judgement`.
     - `has_timed_out` says whether the last wait has lasted for all of `--patience`.
     """
@@ -49,7 +48,6 @@ class Outcome(NamedTuple):
     output: Sequence[str] = ()
     timeline: Sequence[Step] = ()
     new_topics: Sequence[str] = ()
-    former_verdict: Verdict | None = None
     reason: Reason | None = None
     also: Sequence[Verdict] = ()
     is_cause_known: bool = False
@@ -79,8 +77,6 @@ class Explanation:
     def outcome(self) -> Outcome:
         traced = [] if self._wrong else self._records
         new_topics = {each.topic for each in self._difference.unknown}.difference(self._expectation.topics, [ROWS])
-        # Earlier releases took the missing output of an application that commits rarely for a loss.
-        was_called_lost = self._verdict is Verdict.STUCK and not self._run.behaviour.commits_promptly
         advice = self._advice()
         return Outcome(
             fault=self._fault.name,
@@ -93,7 +89,6 @@ class Explanation:
             output=self._output(),
             timeline=steps_of(self._run, self._verdict, traced, self._expectation),
             new_topics=sorted(new_topics),
-            former_verdict=Verdict.LOST if was_called_lost else None,
             reason=self._judgement.reason,
             also=self._judgement.also,
             has_timed_out=self._has_timed_out,

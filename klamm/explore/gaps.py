@@ -18,15 +18,11 @@ ITEMS: Final = "items"
 
 
 class Gap(NamedTuple):
-    """`subject` is one word, such as a fault's name or `input:TOPIC`. `remedy` says how to close the gap.
-
-    A gap `is_new` if klamm 0.3 did not report it. Earlier accept files cannot list it, so `--strict` allows it.
-    """
+    """`subject` is one word, such as a fault's name or `input:TOPIC`. `remedy` says how to close the gap."""
 
     subject: str
     reason: str
     remedy: str
-    is_new: bool = False
 
 
 def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: Options) -> Iterator[Gap]:
@@ -42,7 +38,6 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
                 f"partitions:{topic}",
                 f"All records of {topic} are in one partition, so a bug that mixes up partitions cannot show.",
                 'Use further keys, or give a record its "partition".',
-                is_new=True,
             )
     if not options.services:  # under pytest, klamm has chosen the ignored topics itself
         for topic in options.ignored:
@@ -66,7 +61,6 @@ def gaps_of_clean_runs(behaviour: Behaviour, expectation: Expectation, options: 
             f"Even without a fault, {len(expectation.absent_items)} of {options.items} acknowledged items do not come "
             "out, so klamm cannot judge them.",
             "Unless the application filters or replaces them on purpose, it loses them or hangs.",
-            is_new=True,
         )
     if options.has_outside_output and not options.dependencies:
         yield Gap(

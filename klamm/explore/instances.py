@@ -32,15 +32,13 @@ class Launcher:
         self._cancelled = cancelled
         self._shell_s = shell_s
         self._environment = {"PYTHONUNBUFFERED": "1", **os.environ, **variables}
-        self._left_to_the_user = () if options.has_all_placeholders else ("port", "state_dir")
-        """klamm 0.2 lacked these placeholders, so a command may use their names and variables for something else."""
         self._launches: list[CommandLaunch] = []
         self._lock = threading.Lock()
         self._is_closed = False
 
     def start(self, command: Sequence[str], places: Mapping[str, str], **variables: str) -> CommandLaunch:
         """Start a service. Raises ExploreError."""
-        return self._launch([self._filled(word, places) for word in command], places, variables)
+        return self._launch([_filled(word, places) for word in command], places, variables)
 
     def run_shell(
         self, option: str, line: str, places: Mapping[str, str], *, to_file: Path | None = None
@@ -49,8 +47,7 @@ class Launcher:
 
         With `to_file`, the standard output goes there, so that the launch has only the standard error.
         """
-        if self._options.has_all_placeholders:
-            line = self._filled(line, places)
+        line = _filled(line, places)
         command = through_cmd(line) if os.name == "nt" else ["/bin/sh", "-c", line]
         launch = self._launch(command, places, {}, to_file)
         if not wait(launch, self._shell_s, self._cancelled):
@@ -60,10 +57,6 @@ class Launcher:
             )
         return launch
 
-    def _filled(self, text: str, places: Mapping[str, str]) -> str:
-        values = {name: each for name, each in places.items() if name not in self._left_to_the_user}
-        return re.sub(r"(?<!\$)\{([\w:.-]+)\}", lambda match: values.get(match[1], match[0]), text)
-
     def _launch(
         self,
         command: str | Sequence[str],
@@ -71,10 +64,8 @@ class Launcher:
         own: Mapping[str, str],
         to_file: Path | None = None,
     ) -> CommandLaunch:
-        kept = {f"KLAMM_{name.upper()}" for name in self._left_to_the_user}.intersection(os.environ)
         variables = {f"KLAMM_{name.upper()}": places[name] for name in VARIABLES if name in places}
-        variables = {name: value for name, value in variables.items() if name not in kept}
-        variables |= {**own, **{name: self._filled(value, places) for name, value in self._options.variables.items()}}
+        variables |= {**own, **{name: _filled(value, places) for name, value in self._options.variables.items()}}
         with self._lock:  # the items of --input are sent from another thread
             if self._is_closed:
                 raise Cancelled
@@ -99,6 +90,11 @@ class Launcher:
             self._is_closed = True
         for launch in self._launches:
             kill(launch)
+
+
+def _filled(text: str, places: Mapping[str, str]) -> str:
+    """Replace the placeholders. Other text in braces stays, and so does a shell's `${port}`."""
+    return re.sub(r"(?<!\$)\{([\w:.-]+)\}", lambda match: places.get(match[1], match[0]), text)
 
 
 def wait(launch: Launch, timeout_s: float, cancelled: threading.Event) -> bool:

@@ -61,14 +61,9 @@ class Options(NamedTuple):
     budget_s: float = 0
     is_quick: bool = False
     failing: Collection[str] = ()
-    """The verdicts and kinds of faults that fail the exploration. `lost` and `stuck` do so even if not listed."""
+    """The verdicts that fail the exploration. `lost` and `stuck` do so even if not listed."""
     stall_s: float | None = None
     """How long a dependency stays silent, if the user has given `--outage`."""
-
-    @property
-    def has_all_placeholders(self) -> bool:
-        """Whether an option is used that klamm 0.2 lacked. Commands for that release may have other uses for braces."""
-        return any((self.input, self.output, self.dependencies, self.variables, self.directory, len(self.services) > 1))
 
     @property
     def has_outside_output(self) -> bool:

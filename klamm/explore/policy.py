@@ -6,7 +6,6 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
-from klamm.explore.faults.fault import FAILING_ON_REQUEST
 from klamm.explore.verdicts import FAILURES, FINDINGS, NOT_EXACTLY_ONCE, Verdict
 from klamm.system.nesting import parse_json
 from klamm.system.text_files import decode_text, read_limited
@@ -16,13 +15,13 @@ Accepted = Collection[tuple[str, str]]
 """Known findings as (verdict, fault) pairs, and known gaps as ("untested", subject) pairs."""
 UNTESTED: Final = "untested"
 NOTHING_TESTED: Final = UNTESTED, "everything"
-"""Accepts an exploration in which no fault has struck. klamm 0.2 let that pass."""
+"""Accepts an exploration in which no fault has struck."""
 ORDER: Final = "order"
 """The subject of the gap that the order of the output is not tested."""
 
 
 class Policy(NamedTuple):
-    """`fail_on` has the values of that option: verdicts, "untested", or faults that fail only on request."""
+    """`fail_on` has further verdicts that fail. With `is_strict`, every gap fails unless it is accepted."""
 
     accepted: Accepted = ()
     is_exactly_once: bool = False
@@ -32,32 +31,25 @@ class Policy(NamedTuple):
     @property
     def failing(self) -> list[str]:
         """The value of `Options.failing`."""
-        return [*filter(self.fails_for, FINDINGS), *(kind for kind in FAILING_ON_REQUEST if kind in self.fail_on)]
+        return [*filter(self.fails_for, FINDINGS)]
 
     def fails_for(self, verdict: Verdict) -> bool:
         if verdict in FAILURES or verdict in self.fail_on:
             return True
         return self.is_exactly_once and verdict in NOT_EXACTLY_ONCE
 
-    def fails_for_gap(self, subject: str, *, is_new: bool) -> bool:
-        kind = subject.partition(":")[0]
-        if UNTESTED in self.fail_on or (kind in FAILING_ON_REQUEST and kind in self.fail_on):
-            return True
-        if subject == ORDER:
-            return Verdict.REORDERED in self.fail_on
-        return self.is_strict and not is_new
+    def fails_for_gap(self, subject: str) -> bool:
+        return self.is_strict or (subject == ORDER and Verdict.REORDERED in self.fail_on)
 
-    def accepts(self, verdict: str | None, *faults: str) -> bool:
+    def accepts(self, verdict: str, *faults: str) -> bool:
         return any((verdict, fault) in self.accepted for fault in faults)
 
 
-def read_fail_on(
-    option: str, words: Collection[str], known: Collection[str] = (*FINDINGS, UNTESTED, *FAILING_ON_REQUEST)
-) -> list[str]:
-    """Check the values of `--fail-on` or `--klamm-fail-on`. Raises ValueError."""
+def read_fail_on(words: Collection[str]) -> list[str]:
+    """Check the values of `--fail-on`. Raises ValueError."""
     for word in words:
-        if word.lower() not in known:
-            raise ValueError(f"{option} must be one of {', '.join(known)}; not {word!r}")
+        if word.lower() not in FINDINGS:
+            raise ValueError(f"--fail-on must be one of {', '.join(FINDINGS)}; not {word!r}. For gaps, pass --strict")
     return [word.lower() for word in words]
 
 

@@ -65,10 +65,6 @@ def judge_run(run: Run, fault: faults.Fault, baseline: Baseline) -> Outcome:
         return Explanation(run, fault, ended, judge(ended.facts), baseline.expectation).outcome()
     except ClusterError as error:  # for example, a test has stopped a node
         return incomplete(fault, error)
-    except ExploreError as error:  # for example, the command of `--output` has failed
-        if fault.may_fail(baseline.options.failing):
-            raise
-        return incomplete(fault, error)
 
 
 def incomplete(fault: faults.Fault, error: Exception) -> Outcome:
@@ -112,9 +108,10 @@ class Search:
         self.is_interrupted = False
         self._running: list[str] = []
         self._outcomes: dict[int, Outcome] = {}
-        self._skipped: list[faults.Fault] = []
+        self.skipped: list[faults.Fault] = []
+        """The usual faults that were left out because their base has found a bug."""
         self._failed: set[str] = set()
-        """The faults that have found a bug, and their bases."""
+        """The faults that have found a bug. One with a moment, such as `@2`, counts for its base too."""
         self._changed = threading.Condition()
 
     def _named(self, name: str) -> faults.Fault:
@@ -139,7 +136,7 @@ class Search:
                     self._outcomes[task.place] = outcome
                     if outcome.verdict in FAILURES:
                         self._failed.add(fault.name)
-                        if fault.base and not fault.is_new:  # that would leave new gaps
+                        if fault.moment:  # the same fault at other moments would show the same bug
                             self._failed.add(fault.base)
             finally:
                 with self._changed:
@@ -169,22 +166,22 @@ class Search:
                     self._running.append(task.fault.name)
                     return task
                 if not task.is_deeper:
-                    self._skipped.append(task.fault)
+                    self.skipped.append(task.fault)
 
     def _try(self, fault: faults.Fault) -> Outcome:
-        """Try a fault, and then its earlier form unless it has failed. Returns the more telling outcome."""
+        """Try a fault, and then its second form unless it has failed. Returns the more telling outcome."""
         outcome = self._confirmed(fault)
         is_enough_for_quick = self.baseline.options.is_quick and outcome.verdict not in _REMEDIES
-        if fault.earlier_form is None or self._fails(outcome.verdict) or is_enough_for_quick:
+        if fault.second_form is None or self._fails(outcome.verdict) or is_enough_for_quick:
             return outcome
-        earlier = self._confirmed(fault.earlier_form)
-        is_first_finding = earlier.verdict in FINDINGS and outcome.verdict not in FINDINGS
-        return earlier if self._fails(earlier.verdict) or is_first_finding else outcome
+        second = self._confirmed(fault.second_form)
+        is_first_finding = second.verdict in FINDINGS and outcome.verdict not in FINDINGS
+        return second if self._fails(second.verdict) or is_first_finding else outcome
 
     def _confirmed(self, fault: faults.Fault) -> Outcome:
         """Make a run, and repeat it if it has a finding that fails. One that does not come again is no finding."""
         first = self._conclusive(fault)
-        if self.is_replay or not self._needs_confirmation(fault, first):
+        if self.is_replay or not self._needs_confirmation(first):
             return first
         second = self._repeat(fault, first)
         first = first._replace(also=[each for each in first.also if each in _SELF_EVIDENT or each in second.also])
@@ -211,10 +208,8 @@ class Search:
     def _fails(self, verdict: Verdict) -> bool:
         return verdict in FAILURES or verdict in self.baseline.options.failing
 
-    def _needs_confirmation(self, fault: faults.Fault, outcome: Outcome) -> bool:
+    def _needs_confirmation(self, outcome: Outcome) -> bool:
         if outcome.verdict not in FINDINGS or outcome.verdict in _SELF_EVIDENT:
-            return False
-        if not fault.may_fail(self.baseline.options.failing):
             return False
         return any(self._fails(each) and each not in _SELF_EVIDENT for each in (outcome.verdict, *outcome.also))
 
@@ -241,7 +236,7 @@ class Search:
         """The faults that are tried in any case, and are still to come."""
         with self._changed:
             undone = [each for place, each in enumerate(self.faults) if place not in self._outcomes]
-            return [each for each in undone if each not in self._skipped]
+            return [each for each in undone if each not in self.skipped]
 
     @property
     def deeper_count(self) -> int:
@@ -256,10 +251,9 @@ class Search:
             if not self.is_replay or gap.subject.startswith(("output", ITEMS)):
                 yield gap
         yield from self._gaps_of_runs()
-        yield from (fault.gap(*fault.obstacle) for fault in self.faults if fault.obstacle)
         for fault in self.untried:
             yield fault.gap("The search was interrupted.", "Let it run to its end.")
-        for fault in self._skipped:
+        for fault in self.skipped:
             yield fault.gap("A simpler form of the fault has found a bug already.", "Fix that bug first.")
         if not self.is_replay:
             yield from self.plan.gaps
@@ -267,7 +261,6 @@ class Search:
             yield from self._gaps_of_limits()
 
     def _gaps_of_runs(self) -> Iterator[Gap]:
-        by_name = self.plan.by_name
         required = {fault.name for fault in self.faults}
         for outcome in self.outcomes:
             # How many writes a run has depends on batching, so a deeper fault is not expected to strike each time.
@@ -277,23 +270,12 @@ class Search:
             remedy = outcome.advice or _REMEDIES[outcome.verdict]
             if outcome.verdict == Verdict.UNFINISHED and self.baseline.abilities.is_test:
                 remedy += " A test should start a command with cluster.run."
-            gap = by_name[outcome.fault].gap(outcome.effect, remedy)
-            # A circuit breaker rightly diverts for a while, and klamm 0.3 let that pass with --strict.
-            yield gap._replace(is_new=True) if outcome.reason is Reason.STILL_DIVERTS else gap
+            yield Gap(outcome.fault, outcome.effect, remedy)
 
     def _topics_without_faults(self) -> Iterator[Gap]:
-        by_name = self.plan.by_name
-        gaps: dict[str, Gap] = {}
-        for outcome in self.outcomes:
-            fault = by_name[outcome.fault]
-            for topic in outcome.new_topics:
-                reason = f"The application writes {topic} only after a fault, so no fault has aimed at it."
-                remedy = "Add an input record that leads there, such as an invalid one."
-                if fault.is_new:
-                    gaps.setdefault(topic, fault.gap(reason, remedy))
-                else:
-                    gaps[topic] = Gap(f"topic:{topic}", reason, remedy)
-        yield from (gaps[topic] for topic in sorted(gaps))
+        for topic in sorted({topic for outcome in self.outcomes for topic in outcome.new_topics}):
+            reason = f"The application writes {topic} only after a fault, so no fault has aimed at it."
+            yield Gap(f"topic:{topic}", reason, "Add an input record that leads there, such as an invalid one.")
 
     def _gaps_of_limits(self) -> Iterator[Gap]:
         """Yield what `--quick` and the limits of the default search have left out."""
@@ -305,9 +287,9 @@ class Search:
         remedy = "Run without --quick before a release."
         for fault in self.plan.usual:
             if fault not in self.faults:
-                yield Gap(fault.name, "--quick leaves these faults out.", remedy, is_new=True)
+                yield Gap(fault.name, "--quick leaves these faults out.", remedy)
         reason = "With --quick, a run ends with a restart only if output is missing."
-        yield Gap("restart", reason, remedy, is_new=True)
+        yield Gap("restart", reason, remedy)
 
 
 _REMEDIES = {

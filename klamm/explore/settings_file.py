@@ -23,8 +23,6 @@ _TABLES: Final = {"services": "service", "dependencies": "dependency", "env": "e
 """The tables, each with the option that takes one of its entries."""
 _LISTS: Final = ("ignore", "totals", "events", "fail-on")
 _KEYS: Final = ("command", *_LISTS, *_PATHS, *_VALUES, *_SWITCHES, *_TABLES)
-_NO_VARIABLES: Final = set(_KEYS) - {"totals", "events", "fail-on", "quick"}
-"""The keys that are a mistake below `[env]`. A file for an earlier release may have the newer ones as variables."""
 
 
 def read_settings(path: Path) -> tuple[list[str], list[str]]:
@@ -66,7 +64,7 @@ def _arguments(key: str, value: Any, folder: Path) -> Iterator[str]:
 
 
 def _entry(table: str, name: str, value: Any) -> str:
-    if table == "env" and name.replace("_", "-") in _NO_VARIABLES:  # TOML puts each later line into that table
+    if table == "env" and name.replace("_", "-") in _KEYS:  # TOML puts each later line into that table
         raise ValueError(f"{name} is in the table [env]: move it above the first table, or pass it as --env")
     if table == "services":
         return join_command(_words(f"{table}.{name}", value))

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, NotRequired, TypedDict, cast
 
-from klamm.explore.faults.fault import FAILING_ON_REQUEST
 from klamm.explore.gaps import Gap
 from klamm.explore.outputs import ROWS
 from klamm.explore.policy import ORDER, UNTESTED, Policy
@@ -77,26 +76,24 @@ def summarize(search: Search, policy: Policy, replay_of: Callable[[str], str]) -
         (each for each in outcomes if each.verdict in FINDINGS), key=lambda each: FINDINGS.index(each.verdict)
     )
     findings = [finding_of(faults[each.fault], each, policy, replay_of(each.fault)) for each in found]
-    gaps = list(_gaps(search, policy, findings))
     return {
         "inputs": baseline.behaviour.inputs,
         "outputs": baseline.expectation.topics,
         "client": baseline.behaviour.client,
-        "notes": [*_notes(search, policy, gaps), *_ways_to_fail(search, policy, findings)],
+        "notes": list(_notes(search, policy)),
         "observations": list(baseline.observations),
         "findings": findings,
         "runs": [_run(each, has_timeline=search.is_replay) for each in outcomes],
         "tested": _tested(search, [each.fault for each in outcomes if each.verdict != Verdict.NOT_REACHED]),
-        "gaps": gaps,
+        "gaps": list(_gaps(search, policy, findings)),
     }
 
 
 def finding_of(fault: Fault, outcome: Outcome, policy: Policy, replay: str) -> FindingJson:
-    def accepts(verdict: Verdict | None) -> bool:
-        # A fault's harder forms and relatives show the same bug.
-        return policy.accepts(verdict, fault.name, fault.base, *fault.relatives)
+    def accepts(verdict: Verdict) -> bool:
+        return policy.accepts(verdict, fault.name, fault.base)  # a fault's harder forms show the same bug
 
-    is_accepted = accepts(outcome.verdict) or accepts(outcome.former_verdict)
+    is_accepted = accepts(outcome.verdict)
     unaccepted = [each for each in outcome.also if not accepts(each)]
     if not is_accepted:
         unaccepted.append(outcome.verdict)
@@ -112,14 +109,18 @@ def finding_of(fault: Fault, outcome: Outcome, policy: Policy, replay: str) -> F
         "output": outcome.output,
         "timeline": _timeline(outcome),
         "is_accepted": is_accepted,
-        "is_failure": fault.may_fail(policy.fail_on) and any(map(policy.fails_for, unaccepted)),
+        "is_failure": any(map(policy.fails_for, unaccepted)),
         "replay": replay,
     }
 
 
 def _gaps(search: Search, policy: Policy, findings: Sequence[FindingJson]) -> Iterator[GapJson]:
     accepted_failures = {each["fault"] for each in findings if each["is_accepted"] and each["verdict"] in FAILURES}
-    skipped = {name for name, fault in search.plan.by_name.items() if fault.base in accepted_failures}
+    faults = search.plan.by_name
+    skipped = {name for name, fault in faults.items() if fault.base in accepted_failures}
+    # A failure at one moment also makes the search skip the other harder forms of that fault.
+    bases = {faults[name].base for name in accepted_failures if faults[name].moment}
+    skipped.update(fault.name for fault in search.skipped if fault.base in bases)
     gaps = list(search.gaps())
     expectation = search.baseline.expectation
     has_topics = any(topic != ROWS for topic in expectation.topics)
@@ -127,47 +128,28 @@ def _gaps(search: Search, policy: Policy, findings: Sequence[FindingJson]) -> It
     if is_order_of_interest and not expectation.ordered:
         reason = "No key has two distinct records from one source in one output partition, so the order is not fixed."
         gaps.append(Gap(ORDER, reason, "Use a key twice in the input, and partition the output by that key."))
-    planned = {fault.kind for fault in search.plan.by_name.values()}
-    for kind in FAILING_ON_REQUEST:
-        if kind in policy.fail_on and kind not in planned and not search.is_replay:
-            reason = "No input topic begins with a JSON object that has fields."
-            gaps.append(Gap(kind, reason, f"Put such a record first, or do not fail on {kind}.", is_new=True))
     # A run without a clear verdict can still have a lesser finding for which the user wants to fail.
     failed = set()
     for run in search.outcomes:
         if any(policy.fails_for(each) and not policy.accepts(each, run.fault) for each in run.also):
             failed.add(run.fault)
-    spared = {name for name, fault in search.plan.by_name.items() if not fault.may_fail(policy.fail_on)}
-    for subject, reason, remedy, is_new in gaps:
+    for subject, reason, remedy in gaps:
         # Whoever accepts a loss also accepts a doubt about it.
         is_accepted = subject in skipped or policy.accepts(UNTESTED, subject) or policy.accepts(Verdict.LOST, subject)
-        is_failure = subject in failed or policy.fails_for_gap(subject, is_new=is_new)
-        is_failure = is_failure and not is_accepted and subject not in spared
+        is_failure = not is_accepted and (subject in failed or policy.fails_for_gap(subject))
         yield GapJson(subject=subject, reason=reason, remedy=remedy, is_accepted=is_accepted, is_failure=is_failure)
 
 
-def _notes(search: Search, policy: Policy, gaps: Sequence[GapJson]) -> Iterator[str]:
+def _notes(search: Search, policy: Policy) -> Iterator[str]:
     yield from search.baseline.notes
     if search.is_interrupted:
         yield f"The search was interrupted. Faults not tried: {len(search.untried)}."
-    yield from (each["reason"] for each in gaps if each["subject"].partition(":")[0] == "output")  # as in klamm 0.2
     known = {*search.plan.by_name, *(gap.subject for gap in search.plan.gaps)}
     named = {name for verdict, name in policy.accepted if verdict != UNTESTED}
     # How many later requests there are depends on batching.
     unknown = sorted(name for name in named if name.partition("@")[0] not in known)
     if unknown and not search.baseline.abilities.is_test:  # under pytest, one file serves all tests
         yield f"The file of --accept names faults that this application does not have: {', '.join(unknown)}."
-
-
-def _ways_to_fail(search: Search, policy: Policy, findings: Sequence[FindingJson]) -> Iterator[str]:
-    """Say how to fail for the findings that are notes only because of their fault."""
-    option = "--klamm-fail-on" if search.baseline.abilities.is_test else "--fail-on"
-    faults = search.plan.by_name
-    serious = (
-        faults[each["fault"]] for each in findings if policy.fails_for(each["verdict"]) and not each["is_accepted"]
-    )
-    for kind in dict.fromkeys(each.kind for each in serious if not each.may_fail(policy.fail_on)):
-        yield f"What {kind} finds is only a note. To fail for it, pass {option} {kind}."
 
 
 def _timeline(outcome: Outcome) -> list[StepJson]:

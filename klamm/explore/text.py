@@ -120,8 +120,7 @@ def headline(summary: Summary) -> str:
 
 
 def remarks(summary: Summary) -> list[str]:
-    notes = [note for note in summary["notes"] if all(note != gap["reason"] for gap in summary["gaps"])]
-    return [*notes, *(f"Without any fault: {each['text']}" for each in summary["observations"])]
+    return [*summary["notes"], *(f"Without any fault: {each['text']}" for each in summary["observations"])]
 
 
 def totals(summary: Summary) -> str:

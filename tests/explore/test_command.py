@@ -88,6 +88,7 @@ def test_the_observations_of_a_clean_run_are_shown(project):
     assert f"Without any fault: {observation['text']}" in " ".join(done.stdout.split())
 
 
-def test_a_command_for_an_earlier_release_keeps_its_own_port_variable(project, monkeypatch):
-    monkeypatch.setenv("KLAMM_PORT", "1234")
-    assert "port 1234." in explore(project, "--before", 'echo "port $KLAMM_PORT."; false', "--", "true").stderr
+def test_placeholders_and_their_variables_need_no_other_option(project, monkeypatch):
+    monkeypatch.setenv("KLAMM_PORT", "1")
+    before = '[ {port} = "$KLAMM_PORT" ] && [ -d "{state_dir}" ] && echo "{other}" ${port}kept; false'
+    assert "{other} kept" in explore(project, "--before", before, "--", "true").stderr

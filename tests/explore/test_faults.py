@@ -29,7 +29,7 @@ OUTAGES = {"broker-down", "broker-restart", "leader-change", "broker-removed"}
 
 def planned(behaviour=BILLING, options=None, **abilities):
     """Return the names of the usual and of the deeper faults, and the remedy of each gap."""
-    usual, deeper, _, gaps = plan(behaviour, COMMAND._replace(**abilities), options or Options())
+    usual, deeper, gaps = plan(behaviour, COMMAND._replace(**abilities), options or Options())
     names = [each.name for each in usual + deeper]
     assert len(names) == len({*names})
     return {*names[: len(usual)]}, {*names[len(usual) :]}, {each.subject: each.remedy for each in gaps}
@@ -39,7 +39,7 @@ def at(target, kinds):
     return {f"{kind}:{target}" for kind in kinds}
 
 
-def test_a_service_keeps_the_fault_names_of_earlier_releases_and_has_no_gap():
+def test_a_service_gets_the_usual_faults_and_has_no_gap():
     usual, deeper, gaps = planned(BILLING._replace(is_transactional=True))
     assert usual >= at("invoices", [*AT_WRITES, "rebalance-at-write"]) | OUTAGES
     assert usual >= {"kill-before-commit", "kill-after-commit", "rebalance-at-commit", "transaction-timeout"}
@@ -117,14 +117,9 @@ def test_kafka_refuses_only_writes_with_acks_all_for_lack_of_replicas():
     assert planned()[0] - planned(BILLING._replace(replicated=[]))[0] == {"replicas-down:invoices"}
 
 
-def test_a_test_can_replay_a_kill_at_a_transaction_without_offsets():
-    behaviour, kills = (
-        BILLING._replace(committed=[], is_transactional=True),
-        {"kill-before-commit", "kill-after-commit"},
-    )
-    usual, deeper, _ = planned(behaviour, is_test=True)
+def test_a_transaction_without_offsets_gets_no_kill_because_it_may_be_the_tests_own():
+    usual, deeper, _ = planned(BILLING._replace(committed=[], is_transactional=True), is_test=True)
     assert not any(name.startswith("kill-before-commit") for name in usual | deeper)
-    assert kills <= plan(behaviour, COMMAND._replace(is_test=True), Options()).by_name.keys()
 
 
 def test_one_partition_is_refused_only_if_the_application_writes_several():
@@ -146,8 +141,7 @@ def test_each_request_of_a_long_transaction_fails_or_is_a_gap():
     usual, gaps = at_the_database(Traffic(8, 16))
     cut = {name.partition("@")[2] for name in usual if name.startswith("cut-request")}
     assert (cut, gaps) == ({"", "1", "2", "3", "4", "5", "6", "7", "16"}, set())
-    assert "kill-after-request:db@5" in usual  # klamm 0.4 aimed there
-    assert [usual[f"cut-request:db@{nth}"].is_new for nth in (4, 5, 16)] == [False, True, True]
+    assert {name.partition(":")[0] for name in usual if "@" in name} == {"cut-request"}
     assert at_the_database(Traffic(12, 24))[1] == {"requests:db"}
     usual, gaps = at_the_database(Traffic(8, 16, is_polled=True))
     assert "cut-request:db@6" not in usual and gaps == {"requests:db"}
@@ -243,8 +237,3 @@ def test_the_commits_in_a_retry_topic_beside_changelogs_and_those_of_another_gro
     behaviour = behaviour._replace(samples={topic: {"key": b"ann"} for topic in topics})
     deeper = plan(behaviour, COMMAND, Options()).deeper
     assert {each.limit.subject for each in deeper if each.limit} == {"commits:refunds"}
-
-
-def test_only_the_requests_that_klamm_0_4_has_cut_can_fail_strict():
-    usual, _ = at_the_database(Traffic(7), input="send")
-    assert [nth for nth in range(1, 8) if usual[f"cut-request:db@{nth}"].is_new] == [6, 7]

@@ -22,11 +22,11 @@ def replay(project, faults, *words):
     return status, found, json.loads((project / "found.json").read_text())["findings"]
 
 
-def test_a_crash_at_a_missing_field_is_a_note_and_a_loss_names_acks_0(project):
+def test_a_crash_at_a_missing_field_fails_and_a_loss_names_acks_0(project):
     status, found, findings = replay(project, [MISSING, "refused-write:invoices", "kill-before-write:invoices"], "0")
     assert (status, list(found.values())) == (1, ["stuck", "lost", "lost"])
     *losses, stuck = findings
-    assert not stuck["is_failure"] and "lacks a field" in stuck["advice"] and "KeyError: 'cups'" in stuck["output"]
+    assert stuck["is_failure"] and "lacks a field" in stuck["advice"] and "KeyError: 'cups'" in stuck["output"]
     for each in losses:
         assert each["is_cause_known"] and each["advice"].startswith("The producer writes invoices with acks=0")
 
@@ -49,9 +49,6 @@ def test_a_write_with_acks_1_counts_as_written_once_it_is_acknowledged():
     assert count_taken_for_written(writes, "invoices") == 9
 
 
-@pytest.mark.parametrize(("options", "expected"), [([], 0), (["--klamm-fail-on", "missing-field"], 1)])
-def test_a_missing_field_fails_a_test_only_on_request(tmp_path, options, expected):
-    replayed = ["test_shop.py::test_buggy_command", "--klamm-replay", MISSING, "--klamm-strict"]
-    status, output = run_pytest(tmp_path, *replayed, *options)
-    assert status == expected and f"\nstuck {MISSING}\n" in output, output
-    assert ("pass --klamm-fail-on missing-field" in output) == (not options)
+def test_a_crash_at_a_missing_field_fails_a_test(tmp_path):
+    status, output = run_pytest(tmp_path, "test_shop.py::test_buggy_command", "--klamm-replay", MISSING)
+    assert status == 1 and f"\nstuck {MISSING}\n" in output, output

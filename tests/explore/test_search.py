@@ -11,7 +11,7 @@ from klamm.explore.findings import Outcome
 from klamm.explore.options import ExploreError, Options
 from klamm.explore.outputs import Expectation
 from klamm.explore.progress import ProgressLog
-from klamm.explore.search import Baseline, Listener, Search, judge_run
+from klamm.explore.search import Baseline, Listener, Search
 from klamm.explore.traffic import Protocol, Traffic
 from klamm.explore.verdicts import Reason
 from tests.explore.examples import BILLING, COMMAND, record, run_command
@@ -88,21 +88,10 @@ def test_a_replay_runs_exactly_the_named_faults():
         searched({}, ["second-member"], baseline=BASELINE._replace(abilities=COMMAND._replace(holds_back=False)))
 
 
-@pytest.mark.parametrize(
-    ("name", "behaviour", "abilities", "has_gap"),
-    [
-        (REFUSED, {}, {"can_repeat_input": False}, True),
-        ("transaction-timeout", {"is_transactional": True}, {"can_repeat_input": False}, True),
-        ("transaction-timeout", {"is_transactional": True}, {"is_test": True}, True),
-        ("offset-out-of-range:orders", {"has_fixed_groups": False}, {}, True),
-        ("lost-response:a-changelog", {"internal": ["a-changelog"]}, {"is_test": True}, False),
-    ],
-)
-def test_a_fault_that_an_earlier_release_tried_can_still_be_replayed(name, behaviour, abilities, has_gap):
-    baseline = BASELINE._replace(behaviour=BILLING._replace(**behaviour), abilities=COMMAND._replace(**abilities))
-    assert name not in searched({}, deadline_s=math.inf, baseline=baseline)[1]
-    search, runs = searched({}, [name], baseline=baseline)
-    assert (runs, name in gaps_of(search)) == ([name], has_gap)
+def test_a_fault_whose_loss_would_prove_nothing_cannot_be_replayed():
+    baseline = BASELINE._replace(abilities=COMMAND._replace(can_repeat_input=False))
+    with pytest.raises(ExploreError, match=f"cannot try {REFUSED}. .* --input COMMAND"):
+        searched({}, [REFUSED], baseline=baseline)
 
 
 def test_topics_without_faults_and_output_that_cannot_be_judged_are_gaps():
@@ -128,12 +117,14 @@ def test_a_gap_is_reported_and_fails_only_if_it_is_strict_and_not_accepted(statu
     script = {REFUSED: verdict}
     assert status(script) == 0
     assert f"Not tested: {REFUSED}\n" in capsys.readouterr().out
-    assert (status({}, "--strict"), status(script, "--strict", "--json", "found.json")) == (0, 1)
+    Path("accepted").write_text("untested order\n")
+    strict = ["--strict", "--accept", "accepted"]
+    assert (status({}, *strict), status(script, *strict, "--json", "found.json")) == (0, 1)
     assert [(gap["subject"], gap["is_failure"]) for gap in json.loads(Path("found.json").read_text())["gaps"]] == [
         (REFUSED, True),
         ("order", False),
     ]
-    Path("accepted").write_text(f"untested {REFUSED}  # a test covers it\n")
+    Path("accepted").write_text(f"untested order\nuntested {REFUSED}  # a test covers it\n")
     assert [status(script, "--strict", "--accept", name) for name in ("accepted", "found.json")] == [0, 0]
     assert status({"broker-down": verdict}, "--strict", "--accept", "accepted") == 1
     assert status({REFUSED: "lost"}, "--accept", "accepted") == 1
@@ -210,7 +201,7 @@ def test_a_run_that_klamm_has_ended_too_early_is_repeated_with_patience():
 @pytest.mark.parametrize("verdict", ["reordered", "blocked"])
 def test_the_lesser_findings_fail_only_on_request(status, verdict):
     Path("accepted").write_text("untested order")
-    assert status({REFUSED: verdict}, "--strict", "--exactly-once") == 0
+    assert status({REFUSED: verdict}, "--strict", "--exactly-once", "--accept", "accepted") == 0
     assert status({REFUSED: verdict}, "--fail-on", verdict, "--accept", "accepted") == 1
     assert status({}, "--fail-on", verdict, "--accept", "accepted") == 0
 
@@ -220,11 +211,14 @@ def test_an_order_that_cannot_be_judged_fails_if_the_user_has_asked_for_it(statu
     assert status({}, "--fail-on", "order") == 2
 
 
-def test_the_gap_of_a_new_fault_does_not_fail_earlier_settings(status):
-    Path("accepted").write_text("untested order")
-    script = {"refused-fetch:orders": "not_reached"}
-    assert status(script, "--strict") == 0
-    assert status(script, "--fail-on", "untested", "--accept", "accepted") == 1
+def test_the_faults_that_an_accepted_finding_skips_are_accepted_gaps(status):
+    baseline = BASELINE._replace(behaviour=BILLING._replace(write_counts={"invoices": 3}))
+    baseline = baseline._replace(options=Options(input="send", items=1))
+    for found in REFUSED, f"{REFUSED}@later":
+        search, runs = searched({found: "lost"}, baseline=baseline)
+        assert f"{REFUSED}@2" not in runs and f"{REFUSED}@2" in gaps_of(search)
+        Path("accepted").write_text(f"untested order\nuntested concurrent-items\nlost {found}")
+        assert run_command(["--strict", "--accept", "accepted", "--", "app"], lambda *_, search=search: search) == 0
 
 
 def test_findings_with_the_same_evidence_are_explained_once(status, capsys):
@@ -259,12 +253,6 @@ def test_a_hang_that_needs_no_fault_is_not_blamed_on_one(hanging, is_blamed):
 def test_an_acknowledged_item_that_no_clean_run_has_is_a_gap():
     expectation = Expectation([{"invoices": [record("900001")]}] * 2, ["900001", "900002"])
     assert "items" in gaps_of(searched({}, [REFUSED], baseline=BASELINE._replace(expectation=expectation))[0])
-
-
-def test_further_input_that_becomes_dead_letters_does_not_fail_earlier_settings():
-    search = Search(BASELINE, lambda fault: Outcome(fault.name, "unfinished", "", "", reason=Reason.STILL_DIVERTS), ())
-    search.work()
-    assert run_command(["--strict", "--", "app"], lambda *_: search) == 0
 
 
 def with_options(**options):
@@ -304,7 +292,7 @@ def test_a_finding_is_announced_before_the_next_fault_but_not_before_it_is_confi
     assert events[:3] == [REFUSED, REFUSED, f"found {REFUSED}"] and "found garbage:orders" not in events
 
 
-def test_the_gaps_of_this_release_do_not_fail_earlier_settings(tmp_path):
+def test_strict_fails_on_every_gap_that_is_not_accepted(tmp_path):
     behaviour = BILLING._replace(write_counts={"invoices": 12}, commit_delay_s=30, first_values={"orders": b"plain"})
     traffic = {"db": Traffic(12, 24, protocol=Protocol.HTTP_1)}
     options = Options(input="send", items=2, dependencies={"db": ("localhost", 80)})
@@ -312,26 +300,24 @@ def test_the_gaps_of_this_release_do_not_fail_earlier_settings(tmp_path):
     script = dict.fromkeys(["second-instance", "error-status:db", "cut-request:db@7"], "not_reached")
     search, _ = searched(script, baseline=BASELINE._replace(options=options, behaviour=behaviour, abilities=abilities))
     assert gaps_of(search).keys() >= {*script, "writes:invoices", "requests:db", "early-commits", "odd-field:orders"}
-    accepted = tmp_path / "accepted"
-    accepted.write_text("untested concurrent-items")  # klamm 0.4 had this gap too
-    assert run_command(["--strict", "--accept", accepted, "--", "app"], lambda *_: search) == 0
-    assert run_command(["--fail-on", "untested", "--accept", accepted, "--", "app"], lambda *_: search) == 1
     quick, _ = searched({}, baseline=with_options(is_quick=True))
-    assert run_command(["--strict", "--", "app"], lambda *_: quick) == 0
+    found = tmp_path / "found.json"
+    for each in search, quick:
+        assert run_command(["--strict", "--json", found, "--", "app"], lambda *_, each=each: each) == 1
+        gaps = json.loads(found.read_text())["gaps"]
+        assert {gap["subject"] for gap in gaps if gap["is_failure"]} == {*gaps_of(each), "order"}
+        assert run_command(["--strict", "--accept", found, "--", "app"], lambda *_, each=each: each) == 0
 
 
-def test_an_accepted_loss_at_a_dependency_covers_its_error_status(tmp_path):
+@pytest.mark.parametrize(
+    ("entry", "expected"), [("lost error-status:api", 0), ("stuck error-status:api", 1), ("lost cut-request:api", 1)]
+)
+def test_an_accepted_finding_hides_no_other_verdict_or_fault(tmp_path, entry, expected):
     abilities = COMMAND._replace(traffic={"api": Traffic(1, protocol=Protocol.HTTP_1)})
     baseline = with_options(dependencies={"api": ("localhost", 80)})._replace(abilities=abilities)
-    search, _ = searched({"error-status:api": "lost", "cut-request:api": "lost"}, baseline=baseline)
-    assert [each.fault for each in search.outcomes if each.verdict == "lost"] == ["cut-request:api", "error-status:api"]
-    (tmp_path / "accepted").write_text("lost cut-request:api")
-    assert run_command(["--accept", tmp_path / "accepted", "--", "app"], lambda *_: search) == 0
-    longer = baseline._replace(abilities=COMMAND._replace(traffic={"api": Traffic(2, protocol=Protocol.HTTP_1)}))
-    search, runs = searched({"error-status:api@1": "lost"}, baseline=longer)
-    (tmp_path / "accepted").write_text("lost cut-request:api@1")
-    assert "error-status:api@1" in runs
-    assert run_command(["--accept", tmp_path / "accepted", "--", "app"], lambda *_: search) == 0
+    search, _ = searched({"error-status:api": "lost"}, baseline=baseline)
+    (tmp_path / "accepted").write_text(entry)
+    assert run_command(["--accept", tmp_path / "accepted", "--", "app"], lambda *_: search) == expected
 
 
 def test_fix_is_printed_only_for_a_known_cause(capsys, tmp_path):
@@ -367,7 +353,7 @@ def test_a_loss_is_confirmed_with_short_waits_and_any_other_result_of_those_does
     ("verdicts", "expected"),
     [("passed lost", "lost"), ("unknown lost", "lost"), ("unknown passed", "unknown"), ("lost lost passed", "lost")],
 )
-def test_a_fault_that_has_changed_is_also_tried_as_klamm_0_4_injected_it(name, verdicts, expected):
+def test_the_second_form_of_a_fault_is_tried_unless_the_first_fails(name, verdicts, expected):
     behaviour = BILLING._replace(first_values={"orders": b'{"id": 1}'})
     baseline = BASELINE._replace(behaviour=behaviour, abilities=COMMAND._replace(has_last_part=True))
     search, _ = searched({name: verdicts}, baseline=baseline)
@@ -385,55 +371,10 @@ def status_with_json(script, *arguments):
     return run_command([*arguments, "--", "app"], search)
 
 
-@pytest.mark.parametrize("verdict", ["stuck", "lost", "crashed", "unknown", "not_reached"])
-def test_a_missing_field_fails_no_build_that_has_not_asked_for_it(verdict, tmp_path):
-    (tmp_path / "accepted").write_text("untested order")
-    earlier = ["--strict", "--exactly-once", "--accept", tmp_path / "accepted"]
-    earlier += [f"--fail-on={each}" for each in ("stuck", "crashed", "untested")]
-    assert status_with_json({MISSING: verdict}, *earlier) == 0
-    assert status_with_json({MISSING: verdict}, *earlier, "--fail-on", "missing-field") == 1
-    assert status_with_json({}, *earlier, "--fail-on", "missing-field") == 0
+@pytest.mark.parametrize(("verdict", "expected"), [("stuck", 1), ("lost", 1), ("crashed", 0), ("not_reached", 0)])
+def test_a_missing_field_fails_like_any_fault(verdict, expected):
+    assert status_with_json({MISSING: verdict}) == expected
 
 
-def test_a_requested_missing_field_fails_if_it_was_not_tested(capsys):
-    assert status_with_json({MISSING: "not_reached"}, "--fail-on", "missing-field") == 1
-    without_json = BASELINE._replace(behaviour=BILLING._replace(first_values={"orders": b"avro"}))
-
-    def search(options, replay):
-        return searched({}, replay, baseline=without_json._replace(options=options))[0]
-
-    assert run_command(["--", "app"], search) == 0
-    assert run_command(["--fail-on", "missing-field", "--", "app"], search) == 1
-    assert "No input topic begins with a JSON object" in capsys.readouterr().out
-
-
-def test_an_accepted_crash_at_garbage_does_not_skip_a_requested_missing_field(tmp_path):
-    (tmp_path / "accepted").write_text("stuck garbage:orders")
-    script, accept = {"garbage:orders": "stuck", MISSING: "stuck"}, ["--accept", tmp_path / "accepted"]
-    assert status_with_json(script, *accept) == 0
-    assert status_with_json(script, *accept, "--fail-on", "missing-field") == 1
-
-
-def test_the_note_of_a_missing_field_says_how_to_fail_for_it(capsys):
-    assert status_with_json({MISSING: "stuck"}, "--quick") == 0
-    output = capsys.readouterr().out
-    assert f"\n  stuck {MISSING}\n" in output and "pass --fail-on missing-field." in output
-    assert status_with_json({MISSING: "stuck"}, "--quick", "--fail-on", "missing-field") == 1
-    assert "only a note" not in capsys.readouterr().out
-
-
-@pytest.mark.parametrize(("failing", "count"), [([], 1), (["missing-field"], 2)])
-def test_a_missing_field_needs_a_second_run_only_if_it_fails(failing, count):
-    baseline = WITH_JSON._replace(options=Options(failing=failing))
-    assert searched({MISSING: "stuck"}, baseline=baseline)[1].count(MISSING) == count
-
-
-def test_an_output_command_that_fails_after_a_missing_field_does_not_end_the_exploration(monkeypatch):
-    def carry_out(has_struck):
-        raise ExploreError("the command of --output has failed")
-
-    monkeypatch.setattr("klamm.explore.search.Ending", lambda *_: SimpleNamespace(carry_out=carry_out))
-    faults = Search(WITH_JSON, None, ()).plan.by_name
-    assert judge_run(None, faults[MISSING]._replace(strike=bool), WITH_JSON).verdict == "not_reached"
-    with pytest.raises(ExploreError):
-        judge_run(None, faults["odd-field:orders"]._replace(strike=bool), WITH_JSON)
+def test_a_bug_at_an_odd_field_does_not_skip_the_missing_field():
+    assert MISSING in searched({"odd-field:orders": "stuck"}, baseline=WITH_JSON)[1]

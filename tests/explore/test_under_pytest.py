@@ -62,8 +62,6 @@ def test_other_tests_keep_their_result(tmp_path):
     [
         (["--klamm-accept", "known.txt"], "--klamm-accept needs --klamm-explore"),
         (["--klamm-strict"], "--klamm-strict needs --klamm-explore"),
-        (["--klamm-fail-on", "missing-field"], "--klamm-fail-on needs --klamm-explore"),
-        (["--klamm-explore", "--klamm-fail-on", "lost"], "--klamm-fail-on must be one of missing-field; not 'lost'"),
         (["--klamm-explore", "--klamm-accept", "known.txt"], "known.txt: No such file or directory"),
         (["--klamm-replay", "typo", "-k", "test_without"], "there is no fault typo for this test"),
     ],

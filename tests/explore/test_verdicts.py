@@ -200,5 +200,5 @@ def test_a_record_that_a_valid_copy_may_have_displaced_is_not_lost():
     sold_out = record({"order": 102}, "sold-out")
     output = {"invoices": [shipped[0], record({"order": 7_000_000})], "sold-out": [sold_out]}
     invalid = Fault("odd-field", "orders", "", bool, 4)
-    for fault, expected in (invalid, "lost"), (invalid._replace(earlier_form=invalid), "unknown"):
+    for fault, expected in (invalid, "lost"), (invalid._replace(second_form=invalid), "unknown"):
         assert judge_output(output_facts(expectation.compare(output), expectation, fault, ())) == expected

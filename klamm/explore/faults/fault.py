@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from enum import StrEnum
 from typing import TYPE_CHECKING, Final
 
@@ -64,18 +64,6 @@ class Kind(StrEnum):
     """No fault, but only time that passes. It shows whether a hang needs a fault at all."""
 
 
-_ADDED_SINCE_0_3: Final = (
-    Kind.REFUSED_PARTITION,
-    Kind.REFUSED_FETCH,
-    Kind.NO_LEADER,
-    Kind.STOP_WITHOUT_LEADER,
-    Kind.ODD_FIELD,
-    Kind.ERROR_STATUS,
-    Kind.SECOND_INSTANCE,
-    Kind.MISSING_FIELD,
-)
-FAILING_ON_REQUEST: Final = (Kind.MISSING_FIELD,)
-"""The faults whose findings and gaps fail only if `--fail-on` names the fault, so that an upgrade breaks no build."""
 LAST: Final = "last"
 """The moment at which the application has committed all its input."""
 ABORTS: Final = (Kind.ABORTED_RECORD, Kind.REPEATED_ABORTS, Kind.LONE_ABORT)
@@ -95,12 +83,11 @@ class Fault(NamedTuple):
     - `target` is a topic or a dependency, and `moment` says at which request the fault strikes, unless it is the first.
     - `odd_records` is the number of input records that the fault adds. The application may write output for them.
     - `base` is the name of the fault of which this is a harder form. It is tried only if that one has found no bug.
-    - `relatives` are other faults that usually show the same bug. A finding that is accepted for one is accepted here.
     - `brokers` and `settings` are what its cluster needs.
     - With `is_patient`, the run waits for all of `--patience` unless it sees the complete output.
     - `expected` is the verdict of an earlier run that has waited in vain, so that this one need not wait as long.
-    - `earlier_form` is the fault as klamm 0.4 injected it, if that can find a bug which this form misses.
-    - `is_added` marks a fault whose kind klamm 0.3 had, but which no earlier release has tried by default.
+    - `second_form` is another way to inject the fault, which can find a bug that this one misses. It has the same
+      name, and is tried unless this form has a finding that fails.
     - `limit` is set if a limit of the default search leaves this fault to a time budget. It is the gap until then.
     """
 
@@ -117,9 +104,7 @@ class Fault(NamedTuple):
     partition: int | None = None
     is_patient: bool = False
     expected: Verdict | None = None
-    earlier_form: Fault | None = None
-    relatives: Sequence[str] = ()
-    is_added: bool = False
+    second_form: Fault | None = None
     limit: Gap | None = None
 
     @property
@@ -133,17 +118,8 @@ class Fault(NamedTuple):
             name += f"@{self.moment}"
         return name
 
-    @property
-    def is_new(self) -> bool:
-        """Whether earlier accept files cannot list this fault's gaps, so that `--strict` allows them."""
-        return self.is_added or self.earlier_form is not None or self.kind in _ADDED_SINCE_0_3
-
-    def may_fail(self, requested: Collection[str]) -> bool:
-        """Return whether this fault can fail an exploration. `requested` has what the user wants to fail for."""
-        return self.kind not in FAILING_ON_REQUEST or self.kind in requested
-
     def gap(self, reason: str, remedy: str) -> Gap:
-        return Gap(self.name, reason, remedy, self.is_new)
+        return Gap(self.name, reason, remedy)
 
     @property
     def addition(self) -> Addition:
@@ -162,7 +138,7 @@ class Fault(NamedTuple):
         """Whether the application may accept an added record as a new one, which can rightly change later output."""
         if self.kind == Kind.MISSING_FIELD:  # the field may be optional
             return True
-        return self.kind == Kind.ODD_FIELD and self.earlier_form is not None
+        return self.kind == Kind.ODD_FIELD and self.second_form is not None
 
     @property
     def shifts_offsets(self) -> bool:

@@ -32,14 +32,10 @@ _REQUESTS_MAX: Final = 10
 """How many requests to a dependency for one record are cut by default, beside the last one."""
 _POLLED_REQUESTS_MAX: Final = 5
 """If an application polls a dependency, more requests than this for each record probably come from the polling."""
-_EARLIER_REQUESTS_MAX: Final = 5
-"""klamm 0.4 took this request for the last one of any record that has more. Its findings there must come again."""
 _PARTITIONS_MAX: Final = 2
 """An application may check only the first or the last record of a batch, and two partitions show that."""
 _NTH_MAX: Final = 50
 """The last request at which a deeper search strikes. Later ones hardly differ."""
-_ALWAYS_REPLAYED: Final = Kind.REFUSED_WRITE, Kind.TRANSACTION_TIMEOUT, Kind.OFFSET_OUT_OF_RANGE
-"""klamm 0.2 tried these faults in spite of their obstacles."""
 _USE_THE_COMMAND: Final = "`klamm explore` can test that."
 _ACCEPT_IT: Final = "Test them with your own fault rules, and accept this gap."
 _GIVE_A_BUDGET: Final = "Give `klamm explore` a --budget."
@@ -79,19 +75,15 @@ class Abilities(NamedTuple):
 
 
 class Plan(NamedTuple):
-    """The faults that are always tried, those that need a time budget, and what cannot be tried.
-
-    `replay_only` has further faults that klamm 0.2 tried, so that its replay commands still work.
-    """
+    """The faults that are always tried, those that need a time budget, and what cannot be tried."""
 
     usual: list[Fault]
     deeper: list[Fault]
-    replay_only: list[Fault]
     gaps: list[Gap]
 
     @property
     def by_name(self) -> dict[str, Fault]:
-        return {each.name: each for each in self.usual + self.deeper + self.replay_only}
+        return {each.name: each for each in self.usual + self.deeper}
 
 
 def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
@@ -124,14 +116,10 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
         further += table.at_later_requests(nth, outputs + between)
     deeper = _new(further, usual)
 
-    replay_only = [each for each in usual if each.obstacle and each.kind in _ALWAYS_REPLAYED]
-    replay_only += _possible(table.at_a_transaction_without_offsets())
-    for topic in (*between, *options.ignored):
-        replay_only += _possible(_new(table.at_a_write(topic, 1), usual + deeper))
     gaps = _gaps(usual, behaviour) + _gaps_of_odd_fields(behaviour, options)
     if options.budget_s:  # without one, the gap of the whole topic covers these
-        gaps += [each.gap(*each.obstacle)._replace(is_new=True) for each in deeper if each.limit and each.obstacle]
-    return Plan(_possible(usual), _possible(deeper), replay_only, gaps)
+        gaps += [each.gap(*each.obstacle) for each in deeper if each.limit and each.obstacle]
+    return Plan(_possible(usual), _possible(deeper), gaps)
 
 
 def _of_a_further_topic(topic: str, faults: Iterable[Fault]) -> list[Fault]:
@@ -140,7 +128,7 @@ def _of_a_further_topic(topic: str, faults: Iterable[Fault]) -> list[Fault]:
 
 
 def _limited(fault: Fault, subject: str, reason: str) -> Fault:
-    return fault._replace(limit=Gap(subject, reason, _GIVE_A_BUDGET, is_new=True))
+    return fault._replace(limit=Gap(subject, reason, _GIVE_A_BUDGET))
 
 
 def _possible(faults: Iterable[Fault]) -> list[Fault]:
@@ -176,7 +164,7 @@ def _gaps(faults: Iterable[Fault], behaviour: Behaviour) -> list[Gap]:
             f"The application commits only after {behaviour.commit_delay_s:.0f} s, but klamm kills it within "
             f"{STALL_MAX_S:g} s of holding a write. So a commit that comes too early cannot show."
         )
-        gaps.append(Gap("early-commits", reason, "Shorten its commit interval.", is_new=True))
+        gaps.append(Gap("early-commits", reason, "Shorten its commit interval."))
     return list(dict.fromkeys(gaps))
 
 
@@ -187,7 +175,7 @@ def _gaps_of_odd_fields(behaviour: Behaviour, options: Options) -> list[Gap]:
         values = [each.value for each in options.seed.records.get(topic, ()) if isinstance(each, NewRecord)]
         if copies.has_further_fields or (copies.invalid and any(has_other_fields(each, first) for each in values)):
             reason = f"Only the first record of {topic} gets odd or missing fields, and only its first {FIELDS_MAX}."
-            gaps.append(Gap(f"fields:{topic}", reason, "Put the record and the fields that matter first.", is_new=True))
+            gaps.append(Gap(f"fields:{topic}", reason, "Put the record and the fields that matter first."))
     return gaps
 
 
@@ -310,8 +298,9 @@ class _Table:
             fault = Fault(Kind.KILL_AFTER_COMMIT, "", text, at_requests.kill_at_the_end, obstacle=self._signal)
             fault = _at_moment(fault, LAST)
             if self._abilities.has_last_part:
-                earlier = fault._replace(strike=partial(at_requests.kill_at_the_end, holds_back=True))
-                fault = fault._replace(earlier_form=earlier)
+                # Which commit overtakes a slow record depends on whether the last record arrives before the kill.
+                before_last_record = fault._replace(strike=partial(at_requests.kill_at_the_end, holds_back=True))
+                fault = fault._replace(second_form=before_last_record)
             yield fault
         if behaviour.is_transactional:
             text = "made the first transaction time out just before its commit"
@@ -351,17 +340,12 @@ class _Table:
             text = "ran a second instance while input arrived, and delayed a write so that both could take its work"
             obstacle = self._caller or self._later_part
             strike = second_instances.add_second_instance
-            yield Fault(Kind.SECOND_INSTANCE, "", text, strike, obstacle=obstacle, relatives=[Kind.SECOND_MEMBER])
+            yield Fault(Kind.SECOND_INSTANCE, "", text, strike, obstacle=obstacle)
 
     @property
     def _has_own_commits(self) -> bool:
         """Whether the application commits. Under pytest, a transaction without offsets does not count."""
         return bool(self._behaviour.committed) or (self._behaviour.is_transactional and not self._abilities.is_test)
-
-    def at_a_transaction_without_offsets(self) -> Iterator[Fault]:
-        """Yield the faults at the end of a transaction that may be the test's own."""
-        if self._behaviour.is_transactional and not (self._has_own_commits or self._behaviour.is_share_member):
-            yield from self._at_a_commit("", 1)
 
     def _commit_aim(self, topic: str, nth: int, api: str = "OffsetCommit") -> Aim:
         behaviour = self._behaviour
@@ -466,21 +450,15 @@ class _Table:
         has_items = bool(self._options.input)
         limit = _POLLED_REQUESTS_MAX if traffic.is_polled else _REQUESTS_MAX
         reason = f"By default, only the first {limit} requests to {name} for a record fail."
-        earlier_last = _EARLIER_REQUESTS_MAX if has_items else _EARLIER_REQUESTS_MAX - 1
         for nth in range(1, min(traffic.per_record, _NTH_MAX) + 1):
             if nth == aimed and (not has_items or aimed == 1):
                 continue
-            faults = _possible(self._at_the_nth_request_to(name, nth))
-            if has_items or nth != _EARLIER_REQUESTS_MAX:
-                faults = _only(faults, Kind.CUT_REQUEST, Kind.ERROR_STATUS)
-            for fault in faults:
-                marked = fault._replace(is_added=nth > earlier_last)
-                yield marked if nth <= limit else _limited(marked, f"requests:{name}", reason)
+            for fault in _only(_possible(self._at_the_nth_request_to(name, nth)), Kind.CUT_REQUEST, Kind.ERROR_STATUS):
+                yield fault if nth <= limit else _limited(fault, f"requests:{name}", reason)
         # An application that stores several records together has its COMMIT only after the last of them.
         can_count = self._abilities.holds_back and not traffic.is_polled and not self._options.input
         if can_count and traffic.per_part > traffic.per_record:
-            for fault in _only(self._at_the_nth_request_to(name, traffic.per_part), Kind.CUT_REQUEST):
-                yield fault._replace(is_added=True)
+            yield from _only(self._at_the_nth_request_to(name, traffic.per_part), Kind.CUT_REQUEST)
 
     def _at_the_nth_request_to(self, name: str, nth: int) -> Iterator[Fault]:
         for fault in self._at_a_request_to(name, f"request {nth}", outages.Moment(nth, nth)):
@@ -502,7 +480,7 @@ class _Table:
         fault = new(Kind.ERROR_STATUS, f"responded to {request} with status {ERROR_STATUS}", outages.respond_with_error)
         protocol = self._abilities.traffic[name].protocol
         if protocol is Protocol.HTTP_1:
-            yield fault._replace(relatives=[f"{Kind.CUT_REQUEST}:{name}", f"{Kind.DEPENDENCY_DOWN}:{name}"])
+            yield fault
         elif protocol is Protocol.TLS_OR_HTTP_2:
             reason = f"The application speaks TLS or HTTP/2 to {name}, so klamm cannot respond in its place."
             yield fault._replace(obstacle=Obstacle(reason, "If that is an HTTP API, let it use plain HTTP/1."))
@@ -540,10 +518,7 @@ class _Table:
         # Without a JSON object, the gap of `odd-field` says so.
         if values := incomplete_copies(self._behaviour.first_values.get(topic)):
             text = f"wrote copies of a record to {topic}, each without one of its fields"
-            # If the user asks for this fault, a bug that `garbage` has found must not skip it.
-            base = None if Kind.MISSING_FIELD in self._options.failing else Kind.GARBAGE
-            fault = new(Kind.MISSING_FIELD, text, partial(in_the_log.add_odd_copies, values), len(values), base)
-            yield fault._replace(relatives=[f"{Kind.ODD_FIELD}:{topic}"])
+            yield new(Kind.MISSING_FIELD, text, partial(in_the_log.add_odd_copies, values), len(values), Kind.GARBAGE)
         text = f"wrote a copy of a record to {topic}, in a transaction that it aborted"
         yield new(Kind.ABORTED_RECORD, text, partial(in_the_log.add_aborted, 1), 1)
         count = in_the_log.ABORT_COUNT
@@ -565,7 +540,7 @@ class _Table:
             return invalid._replace(obstacle=Obstacle(reason, "Put records with odd values into the seed."))
         # A loss cannot be proved once the application has accepted a valid copy, so the invalid ones run alone too.
         both = with_values([*copies.invalid, *copies.unstorable], "an invalid, huge or unknown value")
-        return both._replace(earlier_form=invalid)
+        return both._replace(second_form=invalid)
 
     def _odd_logs(self, topic: str) -> Iterator[Fault]:
         new = partial(_in_the_log, topic)
@@ -628,8 +603,7 @@ def _at_request(
 
 
 def _at_moment(fault: Fault, moment: str) -> Fault:
-    relatives = [*fault.relatives, *(f"{name}@{moment}" for name in fault.relatives)]
-    return fault._replace(moment=moment, base=fault.name, relatives=relatives)
+    return fault._replace(moment=moment, base=fault.name)
 
 
 def _ordinal(nth: int) -> str:

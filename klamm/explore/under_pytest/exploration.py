@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
@@ -38,17 +38,14 @@ class _KeepsWriting(Exception):
 
 
 class Exploration:
-    """`repeat` runs the test once with a follower, and returns whether the test has passed.
+    """`repeat` runs the test once with a follower, and returns whether the test has passed."""
 
-    `failing` has the verdicts and kinds of faults that fail the test.
-    """
-
-    def __init__(self, script: Script, failing: Collection[str], repeat: Callable[[Follower], bool]) -> None:
+    def __init__(self, script: Script, repeat: Callable[[Follower], bool]) -> None:
         self._script = script
         self._repeat = repeat
         # The test's own pauses are no sign that the application is stuck.
         patience_s = Options().patience_s + script.duration_s
-        self._options = Options(engine=script.engine, patience_s=patience_s, failing=failing)
+        self._options = Options(engine=script.engine, patience_s=patience_s)
 
     def learn(self) -> Baseline:
         """Make the clean runs. Raises ExploreError."""

@@ -12,9 +12,8 @@ from _pytest.runner import runtestprotocol
 
 from klamm import testing
 from klamm.explore import text
-from klamm.explore.faults.fault import FAILING_ON_REQUEST
 from klamm.explore.options import ExploreError
-from klamm.explore.policy import NOTHING_TESTED, Policy, read_accepted, read_fail_on
+from klamm.explore.policy import NOTHING_TESTED, Policy, read_accepted
 from klamm.explore.progress import Display, ProgressLog
 from klamm.explore.search import Search
 from klamm.explore.summary import has_failed, has_struck, summarize
@@ -30,10 +29,9 @@ def pytest_configure(config: pytest.Config) -> None:
     path = config.getoption("--klamm-accept")
     try:
         accepted = read_accepted("--klamm-accept", None if path is None else config.invocation_params.dir / path)
-        fail_on = read_fail_on("--klamm-fail-on", config.getoption("--klamm-fail-on") or (), FAILING_ON_REQUEST)
     except ValueError as error:
         raise pytest.UsageError(f"klamm: {error}") from None
-    policy = Policy(accepted, is_strict=config.getoption("--klamm-strict"), fail_on=fail_on)
+    policy = Policy(accepted, is_strict=config.getoption("--klamm-strict"))
     explorer = Explorer(config.getoption("--klamm-replay"), policy)
     config.pluginmanager.register(explorer, "klamm-explorer")
 
@@ -96,7 +94,7 @@ class Explorer:
         if not script.has_application:
             return _Result(f"--klamm-replay: there is no fault {self._replay} for this test; its faults are none", True)
         policy = self._policy
-        exploration = Exploration(script, policy.failing, lambda follower: _has_passed(self._repeat(item, follower)))
+        exploration = Exploration(script, lambda follower: _has_passed(self._repeat(item, follower)))
         try:
             baseline = exploration.learn()
         except (ExploreError, testing.ClusterError) as error:

@@ -31,11 +31,11 @@ while not stopping.is_set():
         continue
     try:
         order = json.loads(record.value())
-    except (TypeError, ValueError):
+        invoice = {"id": str(uuid.uuid4()), "at": time.time(), "order": order["id"], "cents": 350 * order["cups"]}
+    except (TypeError, ValueError, KeyError):
         if is_fixed:
             continue
         raise
-    invoice = {"id": str(uuid.uuid4()), "at": time.time(), "order": order["id"], "cents": 350 * order["cups"]}
     producer.produce("invoices", json.dumps(invoice), record.key(), on_delivery=stop_on_error)
     if is_fixed:
         producer.flush()
