@@ -84,8 +84,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     add("--klamm-replay", metavar="FAULT", help="explore with only this fault, and show its timeline")
     add("--klamm-accept", metavar="FILE", help="known findings of --klamm-explore that do not fail a test")
     add("--klamm-strict", action="store_true", help="fail a test if --klamm-explore could not test something in it")
-    text = "also fail a test for what --klamm-explore finds with this fault: missing-field"
-    add("--klamm-fail-on", action="append", metavar="FAULT", help=text)
 
 
 def _engine_choice(config: pytest.Config) -> dict[str, str]:
@@ -146,8 +144,6 @@ def pytest_configure(config: pytest.Config) -> None:
         raise pytest.UsageError("klamm: --klamm-accept needs --klamm-explore")
     elif config.getoption("--klamm-strict"):
         raise pytest.UsageError("klamm: --klamm-strict needs --klamm-explore")
-    elif config.getoption("--klamm-fail-on"):
-        raise pytest.UsageError("klamm: --klamm-fail-on needs --klamm-explore")
 
 
 # -- the marker --
