@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import contextlib
 import logging
 import os
 import sys
@@ -17,7 +16,6 @@ from klamm.launch.node import NodeInProcess
 from klamm.launch.plan import plan_cluster
 from klamm.launch.runner import Runner, run_main, serve
 from klamm.launch.spec import CONTROL_PORT, DEFAULT_DATA_DIR, DEFAULT_SECURE_DIR, SERVICE_PORTS, SHARED, ClusterSpec
-from klamm.runtime.tasks import spawn
 from klamm.server.config.broker_config import parse_overrides
 from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.config.sources.environment import log_level_from
@@ -214,10 +212,6 @@ def _add_process_arguments(parser: argparse.ArgumentParser) -> None:
         help="minimum level of log messages (default: info)",
     )
     parser.add_argument("--as-kafka-server-start", action="store_true", help=argparse.SUPPRESS)
-    # A running klamm 0.1 supervisor restarts its nodes with these options, even after klamm has been upgraded.
-    parser.add_argument("--end-with", type=int, help=argparse.SUPPRESS)
-    parser.add_argument("--registry-nodes", default="", help=argparse.SUPPRESS)
-    parser.add_argument("--console-nodes", default="", help=argparse.SUPPRESS)
 
 
 def spec_of(args: argparse.Namespace, base: ClusterSpec) -> ClusterSpec:
@@ -290,17 +284,6 @@ async def _run_node(args: argparse.Namespace, spec: ClusterSpec) -> int:
     processes.on_stop(stopping.set)
     if args.stop_on_stdin_close:
         processes.watch_parent(lambda line: None, stopping.set)
-    if args.end_with is not None:
-        peers = {"registry": args.registry_nodes, "console": args.console_nodes}
-        node_plan = node_plan._replace(service_peers={name: text.split(",") for name, text in peers.items() if text})
-        processes.watch_parent(lambda line: None, stopping.set, args.end_with)
-        processes.on_user_signal(lambda: spawn(leave(), "leave the cluster", lambda _: stopping.set()))
-
-    async def leave() -> None:
-        await node.leave()
-        with contextlib.suppress(FileNotFoundError):
-            os.remove(args.ready_file)  # tells the parent that the node has left
-
     node = NodeInProcess(node_plan, _show_progress if sys.stderr.isatty() else None)
     runner = Runner(plan, [node])
     runner.on_relocated = lambda: _announce(args, runner, runner.ready(), is_first=False)

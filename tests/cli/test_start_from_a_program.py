@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -83,22 +82,6 @@ def test_nodes_end_with_the_command(tmp_path: Path) -> None:
         command.kill()
     wait_until(lambda: not is_running(pid), "the node has stopped")
     assert (tmp_path / "node-1/data/.kafka_cleanshutdown").exists()
-
-
-@pytest.mark.posix("sends signals")
-def test_a_node_serves_a_parent_of_version_0_1(tmp_path: Path) -> None:
-    """A 0.1 supervisor restarts its nodes with the installed version. They leave on SIGUSR1, and exit on pipe EOF."""
-    reader, writer = os.pipe()
-    ready = tmp_path / "ready.json"
-    command = [*START[:6], "--memory", "--ready-file", ready, "--end-with", str(reader), "--registry", "0"]
-    with subprocess.Popen([*command, "--registry-nodes", "1@127.0.0.1:1"], pass_fds=[reader]) as node:
-        os.close(reader)
-        with open(writer, "wb"):
-            wait_until_ready(node, ready)
-            node.send_signal(signal.SIGUSR1)
-            wait_until(lambda: not ready.exists())
-            assert node.poll() is None
-    assert node.returncode == 0
 
 
 def test_it_stops_cleanly_when_the_program_that_started_it_is_killed(tmp_path: Path) -> None:
