@@ -105,7 +105,8 @@ def _left_to_move(state: ClusterState, software: Mapping[int, Software], left: R
     If no hand-over is running, `left` is None. The text then says how many partitions and voters are on klamm nodes,
     and how many are on Kafka nodes.
     """
-    from klamm.handover.members import counted, held_by, nodes_text
+    from klamm.handover.members import held_by, nodes_text
+    from klamm.system.humanize import counted
 
     def describe(held: Remainder) -> str:
         amounts = f"{counted(held.partitions, 'partition')} and {counted(len(held.voters), 'voter')}"
