@@ -176,7 +176,7 @@ def _index(options: HandOverOptions) -> dict[str, Any]:
 
 
 def old_servers(options: HandOverOptions) -> list[str]:
-    """Return the addresses at which the cluster was reached before the hand-over. Older releases did not store them."""
+    """Return the addresses at which the cluster was reached before the hand-over, if the index has them."""
     return list(_index(options).get("old_servers", ()))
 
 

@@ -9,7 +9,6 @@ from klamm.client import configs
 from klamm.client.cluster import BROKER, ClusterState, PartitionState
 from klamm.client.operation import ANY_BROKER, Operation, Send, check
 from klamm.handover.options import KAFKA, KLAMM
-from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest
 from klamm.kproto.release import KAFKA_VERSION
@@ -24,9 +23,7 @@ if TYPE_CHECKING:
 
 ENGINE_NAMES: Final = {KAFKA: "Kafka", KLAMM: "klamm"}
 OTHER: Final = "other"
-"""The engine name for a node whose software is not recognized as Kafka, or as a klamm version that supports
-hand-overs.
-"""
+"""The engine name for a node that reports neither klamm's feature nor a metadata.version."""
 _REQUEST: Final = ApiVersionsRequest(client_software_name=features.ASKING_SOFTWARE, client_software_version="1")
 
 
@@ -36,15 +33,10 @@ class Software(NamedTuple):
     """The software's name for messages, such as "klamm" or "Kafka 4.4"."""
 
 
-EARLIER_KLAMM: Final = Software(OTHER, "an earlier klamm")
-
-
 def software_of(client: Client, state: ClusterState, timeout_s: float) -> dict[int, Software]:
     """Return the software of each node that responds. Raises KafkaError.
 
-    klamm identifies itself in ApiVersions, but only since version 0.2. To tell Kafka from an older klamm, this checks
-    whether a broker lists Kafka's loggers. A dedicated controller cannot be asked for its loggers, so it counts as
-    Kafka unless one of the brokers runs an older klamm.
+    klamm identifies itself with a feature in ApiVersions. Any other node with a metadata.version counts as Kafka.
     """
     responses = {}
     for node in state.nodes:
@@ -52,37 +44,16 @@ def software_of(client: Client, state: ClusterState, timeout_s: float) -> dict[i
             responses[node.node_id] = client.run(_versions())
         elif node.address and not node.is_fenced and not node.is_silent:
             responses[node.node_id] = client.probe(node.address, _REQUEST, timeout_s, is_broker=BROKER in node.roles)
-    software = {node_id: _software(one) for node_id, one in responses.items() if one is not None and not one.error_code}
-    unnamed = [node for node in state.nodes if node.node_id in software and software[node.node_id].engine == KAFKA]
-    for node in sorted(unnamed, key=lambda node: BROKER not in node.roles):
-        if BROKER not in node.roles:
-            software[node.node_id] = EARLIER_KLAMM if EARLIER_KLAMM in software.values() else software[node.node_id]
-            continue
-        try:
-            software[node.node_id] = client.run(_by_loggers(node.node_id, software[node.node_id]))
-        except KafkaError as error:
-            if error.code == errors.CLUSTER_AUTHORIZATION_FAILED:  # the unverified name is good enough for a status
-                software[node.node_id] = software[node.node_id]._replace(engine=OTHER)
-            else:
-                del software[node.node_id]
-    return software
-
-
-def _by_loggers(node_id: int, kafka: Software) -> Operation[Software]:
-    described = yield from configs.describe_configs(configs.BROKER_LOGGER, [str(node_id)])
-    packages = {row.name.partition(".")[0] for row in described.get(str(node_id), ())}
-    if "klamm" in packages:
-        return EARLIER_KLAMM
-    if "kafka" in packages:
-        return kafka
-    return Software(OTHER, "unknown")
+    return {node_id: _software(one) for node_id, one in responses.items() if one is not None and not one.error_code}
 
 
 def _software(response: ApiVersionsResponse) -> Software:
     highest = {row.name: row.max_version for row in response.supported_features}
     if features.KLAMM_FEATURE in highest:
         return Software(KLAMM, "klamm")
-    level = highest.get(features.METADATA_VERSION, 0)
+    if features.METADATA_VERSION not in highest:  # ApiVersions has no features before v3, so this may be klamm too
+        return Software(OTHER, "unknown")
+    level = highest[features.METADATA_VERSION]
     if level > features.METADATA_VERSION_LATEST:
         return Software(KAFKA, f"Kafka after {KAFKA_VERSION.rpartition('.')[0]}")
     return Software(KAFKA, f"Kafka {release_of(level)}".strip())
@@ -160,10 +131,6 @@ def nodes_text(node_ids: Iterable[int], software: Mapping[int, Software] | None 
 def host_of(address: str) -> str:
     """Return the host of a `host:port` address, without the brackets of an IPv6 address."""
     return split_address(address)[0] if address else ""
-
-
-def counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun_for(count, noun)}"
 
 
 def serving_brokers(state: ClusterState) -> list[int]:

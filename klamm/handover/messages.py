@@ -7,14 +7,14 @@ from collections.abc import Iterator, Mapping
 
 from klamm.client.cluster import BROKER
 from klamm.handover import cordons, members, new_nodes
-from klamm.handover.members import ENGINE_NAMES, counted, nodes_text
+from klamm.handover.members import ENGINE_NAMES, nodes_text
 from klamm.handover.node_settings import INTERNAL_TOPICS
 from klamm.handover.options import KAFKA, KLAMM, HandOverOptions
 from klamm.handover.plan import Plan, bytes_to_copy
 from klamm.metadata import features
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.system.command_lines import join_command
-from klamm.system.humanize import duration_text, size_text
+from klamm.system.humanize import counted, duration_text, size_text
 
 
 def overview(plan: Plan, options: HandOverOptions, rate: int) -> Iterator[str]:

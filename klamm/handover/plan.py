@@ -70,7 +70,7 @@ class Plan:
 
     @property
     def strangers(self) -> set[int]:
-        """The nodes that run neither Kafka nor a klamm version that supports hand-overs."""
+        """The nodes whose software is not recognized as Kafka or klamm."""
         return {node_id for node_id, one in self.software.items() if one.engine == members.OTHER}
 
     @property

@@ -13,9 +13,9 @@ from klamm.client.operation import FindLeaders, Operation, Send, check
 from klamm.engine.releases import numbers_of
 from klamm.handover import local_nodes, members, throttle
 from klamm.handover.cordons import CORDONED
-from klamm.handover.members import counted, nodes_text
+from klamm.handover.members import nodes_text
 from klamm.handover.node_settings import INTERNAL_TOPICS
-from klamm.handover.options import KLAMM, HandOverOptions
+from klamm.handover.options import KAFKA, KLAMM, HandOverOptions
 from klamm.handover.plan import Plan, bytes_to_copy, settings_of
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
@@ -24,7 +24,7 @@ from klamm.launch.ports import is_free
 from klamm.log.log_config import is_true
 from klamm.metadata import features
 from klamm.server.config.sources.local_cluster import AUTO_JOIN
-from klamm.system.humanize import size_text
+from klamm.system.humanize import counted, size_text
 from klamm.system.trees import disk_space
 from klamm.tuples import NamedTuple
 
@@ -50,12 +50,18 @@ def before_start(client: Client, plan: Plan, options: HandOverOptions, *, is_thr
     """Return the obstacles that can be detected before the new nodes run. Raises KafkaError."""
     if plan.strangers:
         return [
-            f"cannot hand over with {nodes_text(plan.strangers, plan.software)}: each node must be Kafka, or klamm 0.2 "
-            "or newer without a limit for ApiVersions in --api-versions. Upgrade or restart it first"
+            f"cannot hand over with {nodes_text(plan.strangers, plan.software)}: each node must be Kafka in KRaft "
+            "mode, or klamm without a limit for ApiVersions in --api-versions"
         ]
     if plan.unknown:
         return [f"no response from {nodes_text(plan.unknown)}: start it, or move its replicas and unregister it"]
     if not plan.old:
+        # Only klamm identifies itself, so "Kafka" is a guess unless an earlier run has made the nodes.
+        if options.engine == KAFKA and not plan.is_resumed:
+            return [
+                f"there is nothing to hand over, because no node identifies itself as klamm: the cluster has "
+                f"{nodes_text(plan.software, plan.software)}. Check -b, or pass --to klamm"
+            ]
         return []
     names = sorted({topic for topic, _ in plan.moves.targets})
     settings = client.run(configs.describe_configs(configs.TOPIC, names, keys=[_MIN_IN_SYNC, _TIERED]))

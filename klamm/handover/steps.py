@@ -15,14 +15,14 @@ from klamm.client.blocking import BlockingClock, Refused, Unreachable, failure_t
 from klamm.client.cluster import BROKER, ClusterState, QuorumReplica, describe_cluster
 from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.handover import cordons, folder, members, new_nodes, preflight, throttle
-from klamm.handover.members import counted, nodes_text, partitions_on, serving_brokers
+from klamm.handover.members import nodes_text, partitions_on, serving_brokers
 from klamm.handover.options import KAFKA, HandOverOptions
 from klamm.handover.plan import Plan, bytes_to_copy, make_plan, next_moves, replica_sizes
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.metadata import features
-from klamm.system.humanize import duration_text, size_text
+from klamm.system.humanize import counted, duration_text, size_text
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:

@@ -276,14 +276,21 @@ def test_a_removed_voter_is_only_back_if_the_leader_says_so(klamm, monkeypatch, 
             work._change_voter(stale)
 
 
-@pytest.mark.parametrize("direction", ["kafka", "klamm"])
-def test_a_klamm_that_does_not_name_itself_is_not_taken_for_kafka(klamm, monkeypatch, direction):
+def test_a_cluster_that_only_seems_to_be_kafka_is_not_reported_as_handed_over(klamm, monkeypatch):
     monkeypatch.setattr(members, "_REQUEST", ApiVersionsRequest(client_software_name="x", client_software_version="1"))
     with Cluster() as cluster:
+        output = klamm(cluster.bootstrap_servers, "hand-over", "--yes", status=1)
+    assert "there is nothing to hand over" in output and "has the whole cluster" not in output
+    assert os.listdir() == []
+
+
+@pytest.mark.parametrize("direction", ["kafka", "klamm"])
+def test_a_node_without_features_is_not_taken_for_kafka(klamm, direction):
+    with Cluster(api_versions="ApiVersions=2") as cluster:
         output = klamm(cluster.bootstrap_servers, "hand-over", "--yes", "--to", direction, status=1)
-        assert "cannot hand over with node 1 (an earlier klamm)" in output and os.listdir() == []
+        assert "cannot hand over with node 1 (unknown)" in output and os.listdir() == []
         facts = json.loads(klamm(cluster.bootstrap_servers, "status", "--json"))
-        assert facts["nodes"][0]["software"] == "an earlier klamm"
+        assert facts["nodes"][0]["software"] == "unknown"
 
 
 def test_obstacle_of_missing_programs(klamm, three, monkeypatch, tmp_path):
