@@ -142,7 +142,7 @@ class Printer:
         words += summary.details
         fields.update(topics=summary.topics, groups=summary.groups, records_bytes=summary.records_bytes)
         if self._is_full:
-            fields["json"] = to_json(message, version, message.__schema__.is_flexible(version), former_keys=True)
+            fields["json"] = to_json(message, version, message.__schema__.is_flexible(version))
         return words
 
     def _errors(self, message: Message, fields: dict[str, Any]) -> list[str]:
