@@ -80,7 +80,7 @@ def _decode(fields: dict[str, Any]) -> dict[str, Any]:
     cls, version, flexible = _message(fields)
     raw = bytes.fromhex(fields["hex"])
     message, end = cls.decode_from(raw, 0, version)
-    out: dict[str, Any] = {"json": to_json(message, version, flexible, former_keys=True)}
+    out: dict[str, Any] = {"json": to_json(message, version, flexible)}
     tags = unknown_tags(message)
     if tags:
         out["unknown_tags"] = tags

@@ -418,10 +418,6 @@ class CodeOnlyError(KafkaError):
         return None
 
 
-Unexplained = CodeOnlyError
-"""The former name of `CodeOnlyError`."""
-
-
 class ProtocolError(Exception):
     """Raised for a message that cannot be decoded or encoded.
 

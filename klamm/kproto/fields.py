@@ -94,7 +94,8 @@ def v(
     - `flexible=False` disables the compact encoding. The client id in the request header needs this.
     - `encoded=True` lets an array of structs also hold bytes from `encode_struct` for the same version, so that parts
       shared by many responses can be cached.
-    - `formerly` maps the field's names in earlier Kafka releases to the versions that had them. These names still work.
+    - `formerly` maps the field's names in earlier Kafka releases to the versions that had them. `from_json` reads
+      these names too, because saved JSON can have them.
     """
     return FieldSpec(versions, default, nullable, tag, tagged, ignorable, flexible, encoded, formerly)
 
@@ -193,10 +194,6 @@ class Field:
         low, high = self.tagged
         return low <= version <= high
 
-    def former_names_in(self, version: int) -> list[str]:
-        ranges = ((name, parse_range(versions)) for name, versions in self.formerly.items())
-        return [name for name, (low, high) in ranges if low <= version <= high]
-
 
 class Schema:
     """The fields of a struct class. The schema of a message also has its API key, versions and compiled codecs."""
@@ -250,9 +247,6 @@ class SchemaMeta(type):
             declared = namespace.pop(field_name, _PLAIN)
             spec = declared if type(declared) is FieldSpec else _PLAIN._replace(default=declared)
             fields.append(Field(field_name, annotation, spec, scope))
-            for former in spec.formerly or ():
-                if former not in annotations:  # otherwise another field now has that name
-                    namespace[former] = _former_name(field_name)
         if fields or bases != (_Base,):
             namespace["__slots__"] = (*(f.name for f in fields), "unknown_tagged_fields")
         cls = super().__new__(mcls, name, bases, namespace)
@@ -300,10 +294,6 @@ class Struct(_Base):
         return f"{type(self).__qualname__}({', '.join(shown)})"
 
 
-def _former_name(name: str) -> property:
-    return property(lambda struct: getattr(struct, name), lambda struct, value: setattr(struct, name, value))
-
-
 def _compile_init(cls: type[Struct]) -> Callable[..., None]:
     """Compile an `__init__` that has a keyword argument for each field. This runs when `cls` is first instantiated."""
     scope: dict[str, Any] = {"M": MISSING}
@@ -320,10 +310,6 @@ def _compile_init(cls: type[Struct]) -> Callable[..., None]:
             scope[f"D{i}"] = field.shared_default if field.default is MISSING else field.default
             parameters.append(f"{field.name}=D{i}")
             body.append(f"    self.{field.name} = {field.name}")
-        for former in field.formerly:
-            if isinstance(getattr(cls, former), property):
-                parameters.append(f"{former}=M")
-                body.append(f"    if {former} is not M: self.{field.name} = {former}")
     star = ", *, " + ", ".join([*parameters, "unknown_tagged_fields=None"])
     exec(f"def __init__(self{star}):\n" + "\n".join(body), scope)
     return scope["__init__"]  # type: ignore[no-any-return]

@@ -27,12 +27,8 @@ def json_name(name: str) -> str:
     return first + "".join(word[:1].upper() + word[1:] for word in rest)
 
 
-def to_json(struct: Struct, version: int, flexible: bool, former_keys: bool = False) -> dict[str, Any]:
-    """Convert a message or struct to JSON.
-
-    If `former_keys` is true, a field that Kafka has renamed also appears under its old keys, so that programs that read
-    klamm's output keep working.
-    """
+def to_json(struct: Struct, version: int, flexible: bool) -> dict[str, Any]:
+    """Convert a message or struct to JSON."""
     out: dict[str, Any] = {}
     for field in struct.__schema__.fields:
         value = getattr(struct, field.name)
@@ -41,26 +37,23 @@ def to_json(struct: Struct, version: int, flexible: bool, former_keys: bool = Fa
             if not field.ignorable and value != field.new_default():
                 raise ProtocolError(f"{field.name} does not exist in version {version}: leave it at its default")
         elif not tagged or value != field.new_default():
-            form = out[json_name(field.name)] = _value_to_json(field, value, version, flexible, former_keys)
-            if former_keys:
-                for former in field.former_names_in(version):
-                    out[json_name(former)] = form
+            out[json_name(field.name)] = _value_to_json(field, value, version, flexible)
     return out
 
 
-def _value_to_json(field: Field, value: Any, version: int, flexible: bool, former_keys: bool) -> Any:
+def _value_to_json(field: Field, value: Any, version: int, flexible: bool) -> Any:
     if value is None:
         if not field.nullable_in(version):
             raise ProtocolError(f"{field.name} must not be null")
         return None
     if field.array:
-        return [_element_to_json(field, item, version, flexible, former_keys) for item in value]
-    return _element_to_json(field, value, version, flexible, former_keys)
+        return [_element_to_json(field, item, version, flexible) for item in value]
+    return _element_to_json(field, value, version, flexible)
 
 
-def _element_to_json(field: Field, value: Any, version: int, flexible: bool, former_keys: bool) -> Any:
+def _element_to_json(field: Field, value: Any, version: int, flexible: bool) -> Any:
     if field.struct is not None:
-        return to_json(value, version, flexible, former_keys)
+        return to_json(value, version, flexible)
     if field.type in ("bytes", "RecordBytes"):
         return base64.b64encode(value).decode()
     if field.type == "uuid":

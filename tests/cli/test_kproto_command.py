@@ -47,26 +47,23 @@ def test_decode() -> None:
         expected = {"name": line["name"], "version": line["version"], "json": line["json"], "reencoded_equal": True}
         if "unknown_tags" in line:
             expected["unknown_tags"] = line["unknown_tags"]
-        if (line["name"], line["version"]) in RENAMED:
-            del answer["json"][RENAMED[line["name"], line["version"]][0]]
         assert answer == expected
 
 
 @pytest.mark.parametrize("name", ["TxnOffsetCommitRequest", "StreamsGroupHeartbeatResponse"])
-def test_renamed_fields_keep_their_former_keys(name: str) -> None:
+def test_a_renamed_field_has_one_key_but_is_read_under_both(name: str) -> None:
     lines = [
         json.loads(line) for line in gzip.decompress((DATA / f"vectors/{name}.jsonl.gz").read_bytes()).splitlines()
     ]
     forms, bodies = [], []
     for line, decoded in zip(lines, kproto("decode", lines), strict=True):
         form = line["json"]
+        assert decoded["json"] == form
         if (name, line["version"]) not in RENAMED:
-            assert decoded["json"] == form
             continue
         former, present = RENAMED[name, line["version"]]
-        assert decoded["json"] == {**form, former: form[present]}
         old = {former if key == present else key: value for key, value in form.items()}
-        forms += [{**line, "json": each} for each in (form, old, decoded["json"])]
+        forms += [{**line, "json": each} for each in (form, old, form | old)]
         bodies += [line["hex"]] * 3
     assert bodies
     assert [encoded["hex"] for encoded in kproto("encode", forms)] == bodies

@@ -26,6 +26,7 @@ from klamm.kproto.messages.heartbeat import HeartbeatRequest
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.messages.sasl_handshake import SaslHandshakeRequest
+from klamm.kproto.messages.txn_offset_commit import TxnOffsetCommitRequest
 from klamm.kproto.schema import MISSING, Field, Message, Struct
 
 VECTORS = Path(__file__).parents[1] / "data" / "vectors"
@@ -345,3 +346,9 @@ def test_tracebacks_show_the_generated_code() -> None:
     assert "<klamm decode klamm.kproto.messages.heartbeat.HeartbeatRequest v4>" in shown
     assert "read_string(b, p, 'group_id', False)" in shown
     assert linecache.getline("<klamm decode klamm.kproto.messages.heartbeat.HeartbeatRequest v4>", 1).startswith("def")
+
+
+def test_a_renamed_field_has_only_its_current_name_in_python() -> None:
+    assert not hasattr(TxnOffsetCommitRequest(), "generation_id")
+    with pytest.raises(TypeError, match="generation_id"):
+        TxnOffsetCommitRequest(generation_id=1)

@@ -1,6 +1,7 @@
 """Writes a release's messages into klamm/kproto. In existing messages, only lines whose meaning changed are rewritten.
 
-Docstrings and `encoded` are maintained by hand and are preserved. A renamed field keeps its old names in `formerly`.
+Docstrings and `encoded` are maintained by hand and are preserved. A renamed field lists its old names in `formerly`,
+so that saved JSON still loads.
 """
 
 from __future__ import annotations
@@ -221,7 +222,8 @@ def _former_names(
         if sum(place >= 0 for place in before) != sum(place >= 0 for place in now):
             continue  # Kafka has not released this version as stable, and has changed it
         for place in before.keys() & now.keys():
-            for name in (*before[place].former_names_in(version), before[place].name):
+            ranges = ((name, parse_range(text)) for name, text in before[place].formerly.items())
+            for name in (*(name for name, (low, high) in ranges if low <= version <= high), before[place].name):
                 if name not in (field.name for field in now.values()):
                     versions.setdefault((now[place].name, name), []).append(version)
     names: dict[str, dict[str, str]] = {}
