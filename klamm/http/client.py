@@ -37,15 +37,16 @@ class HttpClient:
     def send(self, host: str, port: int, request: Request) -> Reply[Response]:
         """Send the request. The reply resolves with the response, or with an OSError."""
         request = request._replace(headers={**self._headers, **request.headers})
-        exchange = _Exchange(address_text(host, port), request)
+        address = address_text(host, port)
+        exchange = _Exchange(address, request)
         timer = self._clock.call_later(self._timeout_ms, exchange.time_out)
         exchange.reply.then(lambda _: timer.cancel())
         connect_timer = self._clock.call_later(CONNECT_MS, exchange.require_connection)
         exchange.reply.then(lambda _: connect_timer.cancel())
         connecting = spawn(
             self._connect(exchange, host, port),
-            f"connect to {host}:{port}",
-            lambda error: exchange.reply.resolve(NotSentError(f"{host}:{port}: {error}")),
+            f"connect to {address}",
+            lambda error: exchange.reply.resolve(NotSentError(f"{address}: {error}")),
         )
         self._connecting.add(connecting)
         connecting.add_done_callback(self._connecting.discard)
@@ -55,7 +56,7 @@ class HttpClient:
         try:
             await self._network.connect(lambda: exchange, host, port)
         except OSError as error:
-            exchange.reply.resolve(NotSentError(f"{host}:{port}: {error.strerror or error}"))
+            exchange.reply.resolve(NotSentError(f"{address_text(host, port)}: {error.strerror or error}"))
 
 
 class _Exchange(asyncio.Protocol):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
 from collections.abc import Callable, Iterator
+from email.utils import formatdate
 from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, cast
@@ -43,8 +43,6 @@ class HttpLimits(NamedTuple):
 _NO_CONTENT: Final = frozenset({204, 304})
 _END: Final = h11.EndOfMessage()
 _DISCARDING_MS: Final = 5000.0
-_DAYS: Final = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")
-_MONTHS: Final = ("Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec")
 
 
 class BodyMemory:
@@ -344,7 +342,7 @@ class HttpConnection(asyncio.Protocol):
         self._send(_END)
 
     def _write_head(self, response: Response, framing: list[tuple[str, str]]) -> None:
-        headers = [("Date", _date(self._clock.time_ms())), *response.headers]
+        headers = [("Date", formatdate(self._clock.time_ms() // 1000, usegmt=True)), *response.headers]
         if response.content_type is not None:
             headers.append(("Content-Type", response.content_type))
         reason = HTTPStatus(response.status).phrase
@@ -373,9 +371,3 @@ class HttpConnection(asyncio.Protocol):
             self._refuse(408, f"a request has to arrive within {self._limits.request_ms / 1000:g} s")
         else:
             self.close()
-
-
-def _date(time_ms: int) -> str:
-    """Format a time for the `Date` header, independent of the locale."""
-    year, month, day, hour, minute, second, weekday, *_ = time.gmtime(time_ms // 1000)
-    return f"{_DAYS[weekday]}, {day:02} {_MONTHS[month - 1]} {year} {hour:02}:{minute:02}:{second:02} GMT"

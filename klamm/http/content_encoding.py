@@ -8,11 +8,8 @@ from typing import Final
 
 GZIP: Final = "gzip"
 CODINGS: Final = (GZIP, "deflate")
-_PLAIN: Final = ("", "identity", "none", "binary", "8bit", "utf-8", "utf8", "us-ascii", "iso-8859-1")
-"""The `Content-Encoding` values that mean "not compressed".
-
-The list includes charsets and transfer encodings, because some clients put those in this header.
-"""
+_PLAIN: Final = ("", "identity")
+"""The `Content-Encoding` values that mean "not compressed"."""
 _GZIP_FORMAT: Final = 16 + zlib.MAX_WBITS
 _INPUT_BYTES: Final = 8192
 _OUTPUT_BYTES: Final = 65536

@@ -223,6 +223,7 @@ async def test_pending_response_to_a_client_that_sends_no_more(connect: Connect,
             415,
             "br is not",
         ),
+        ("PUT / HTTP/1.1\nHost: h\nContent-Length: 1\nContent-Encoding: utf-8\n\n", 415, "utf-8 is not"),
     ],
 )
 async def test_invalid_request(connect: Connect, site: Site, request_text: str, status: int, reason: str) -> None:
@@ -453,10 +454,3 @@ def test_pipeline_order() -> None:
     assert events == ["first", "second"]
     assert handler(Request("GET", "/first")) == Response(403)
     assert events == ["first", "second", "first"]
-
-
-def test_a_character_set_as_content_encoding_is_no_compression(site: Site) -> None:
-    connection, _ = connected(FakeClock(), site)
-    site.respond = lambda request: Response(204)
-    connection.data_received(compressed("UTF-8", b"plain"))
-    assert [request.body for request in site.requests] == [b"plain"]
