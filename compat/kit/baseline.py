@@ -9,32 +9,26 @@ from typing import Final
 
 from compat.clients.uses import PASSED
 from compat.kit.differential.step import ON_CONTROLLER
-from compat.kit.findings.causes import TOPIC_SETUP, WORDING
+from compat.kit.findings.causes import WORDING
 from compat.kit.findings.grades import rank
 from compat.kit.findings.ordinary import LATER_CONNECTIONS
-from compat.kit.library_runs import AFTER_LIBRARIES, SUITE_SUFFIX
+from compat.kit.library_runs import SUITE_SUFFIX
 from compat.kit.report import CaseRow, CauseInCase, Change, Changes, Options, Report, response_count
-from compat.kit.workload.results import ALL_CHECKS, CLEANUP, NOT_TESTED, SETUP
+from compat.kit.workload.results import NOT_TESTED
 from klamm.kproto.apis import APIS
 from klamm.system.nesting import parse_json
 from klamm.system.text_files import decode_text, read_limited
 
-_ADDRESSES: Final = "address/"
 _STEPS_MAX: Final = 100_000
 _SAME_OPTIONS: Final = ("against", "short", "quick", "disposable", "strict")
-_NEW_IN_SETUP: Final = {
-    "client_batches.stored_as_kafka_stores_them": "InitProducerId",
-    "everyday.committed_offsets": "Produce",
-    "everyday.consumer_group": "Produce",
-    "everyday.offsets_in_transactions": "Produce",
-    "everyday.rebalance": "Produce",
-    "pending_offsets.committed_or_aborted": "Produce",
-}
-"""Maps each case to the API that its setup uses now, but did not use in klamm 0.2."""
 
 
 def read(path: Path, now: Options) -> Report:
-    """Load the baseline report. Raises ValueError if it is unusable, or its options differ from this run's (`now`)."""
+    """Load the baseline report. Raises ValueError if it is unusable, or its options differ from this run's (`now`).
+
+    A saved baseline may lack keys such as `restart`, `quick`, `clients` and `workload`. A missing option counts as off,
+    and a missing part as not tested.
+    """
     try:
         before: Report = parse_json(decode_text(read_limited(path)))
     except OSError as error:
@@ -59,18 +53,11 @@ def read(path: Path, now: Options) -> Report:
 
 def compared(before: Report, now: Report) -> Changes:
     """Compare this run with the baseline, and return what got worse, what was fixed, and which checks are new."""
-    is_from_0_2 = "restart" not in before and "restart" in now
     earlier = {row["case"]: row for row in before["by_case"]}
     shared = [(earlier[row["case"]], row) for row in now["by_case"] if row["case"] in earlier]
-    worse: list[Change] = []
-    new: list[Change] = []
-    for old, row in shared:
-        for change in _worse_in_case(old, row, before.get("advertised", {})):
-            (new if is_from_0_2 and _is_due_to_the_kit(old, row, change["cause"]) else worse).append(change)
+    worse = [change for old, row in shared for change in _worse_in_case(old, row, before.get("advertised", {}))]
     worse += _lost_versions(before, now)
-    for name in (name for name in now["broken"] if name not in before["broken"]):
-        is_new_part = name in (SETUP, CLEANUP) or name.endswith(AFTER_LIBRARIES)  # klamm 0.2 ran neither
-        (new if is_from_0_2 and is_new_part else worse).append(_change(name, "", now["broken"][name]))
+    worse += [_change(name, "", why) for name, why in now["broken"].items() if name not in before["broken"]]
     suites = _compared_suites(before, now)
     worse += suites["worse"]
     were = {
@@ -81,36 +68,13 @@ def compared(before: Report, now: Report) -> Changes:
     if were - remain or _message_count(now) > _message_count(before):
         known.add(WORDING)  # a fix has added messages, or has uncovered them
     for cause in (cause for cause in now["causes"] if not cause["cases"] and cause["id"] not in known):
-        # klamm 0.2 checked no addresses, and had no workload under which a server could crash.
-        is_new_check = is_from_0_2 and (cause["id"].startswith(_ADDRESSES) or cause["example"]["case"] == ALL_CHECKS)
-        if cause["id"] == TOPIC_SETUP:
-            is_new_check = "topic_settings" not in before  # klamm 0.3 did not check its setup
-        change = _change("the server", cause["id"], f"a new {cause['grade']} difference")
-        (new if is_new_check else worse).append(change)
+        worse.append(_change("the server", cause["id"], f"a new {cause['grade']} difference"))
     checks = _compared_checks(before, now)
     return {
         "worse": worse + checks["worse"],
         "fixed": sorted(were - remain) + checks["fixed"],
-        "new": new + suites["new"] + checks["new"],
+        "new": suites["new"] + checks["new"],
     }
-
-
-def _is_due_to_the_kit(old: CaseRow, new: CaseRow, cause: str) -> bool:
-    """Return whether an apparent regression may be caused by a change in the kit, rather than in the tested server.
-
-    This is called only for a baseline that klamm 0.2 wrote.
-    """
-    # In this case, klamm 0.2 did not compare JoinGroup's protocol type.
-    if new["case"] == "everyday.rebalance" and cause == "JoinGroup/value/protocolType":
-        return True
-    setup_api = _NEW_IN_SETUP.get(new["case"])
-    if setup_api and (cause.startswith(f"{setup_api}/") if cause else setup_api in new.get("cut", "").split()):
-        return True
-    if not cause:  # everyday.transactions_v2 now runs only if the server has finalized this feature
-        return "transaction.version" in new.get("cut", "")
-    before, now = old.get("causes", {}).get(cause), new["causes"][cause]
-    # If the same responses differ as before, only the kit's grading has changed.
-    return before is not None and (before["responses"], before["steps"]) == (now["responses"], now["steps"])
 
 
 def _compared_suites(before: Report, now: Report) -> Changes:

@@ -16,6 +16,7 @@ from compat.harness.kafka_jars import ROOT
 from klamm.kproto import apis
 from klamm.kproto.catalog import message_class
 from klamm.proxy.addresses import endpoints
+from klamm.system.addresses import split_address
 from klamm.testing import Cluster
 
 STRICT = {"klamm.lenient": "false", "group.initial.rebalance.delay.ms": "0"}
@@ -49,11 +50,11 @@ def relay(
     If `api` is ALL, `spoil` gets the API key first. In the responses of the `rewritten` APIs, the relay replaces
     the broker's address with its own.
     """
-    host, port = cluster.bootstrap_servers.rsplit(":", 1)
+    host, port = split_address(cluster.bootstrap_servers)
 
     def serve(client: socket.socket) -> None:
         versions: dict[bytes, tuple[int, ...]] = {}
-        with suppress(OSError), client, socket.create_connection((host, int(port))) as server:
+        with suppress(OSError), client, socket.create_connection((host, port)) as server:
             threading.Thread(target=respond, args=(server, client, versions), daemon=True).start()
             with client.makefile("rb") as requests:
                 while (frame := read_frame(requests)) is not None:

@@ -327,7 +327,7 @@ def _report(
         random = RandomRequests(options.random, options.seed, _random_apis(options))
         report = cast(Report, {**head, **runs.run(cases, random), "suites": []})
         _save(options, report | {"unfinished": True})
-    if checks and "workload" not in report and "causes" in report:  # a resumed report of klamm 0.1 has no causes
+    if checks and "workload" not in report:
         workload.add_checks(report, wanted, checks, options.restart or "", _rerun(options, wanted), _note)
         _save(options, report | {"unfinished": True})
 
@@ -364,8 +364,7 @@ def _unfinished(options: argparse.Namespace, same: Options) -> Report | None:
         found: Report = parse_json(read_limited(options.json))
     except ValueError as error:
         raise ValueError(f"cannot resume from {options.json}: {error}") from None
-    is_same = all(found.get(name, False) == value for name, value in same.items())  # older reports lack `quick`
-    if not is_same:
+    if any(found.get(name) != value for name, value in same.items()):
         raise ValueError(f"{options.json} is the report of another run; leave --resume out to start again")
     return found
 

@@ -134,7 +134,7 @@ def _can_run(use: str, cell: UseCell, wanted: pairs.PairSpec) -> bool:
     if is_proxied and any(cause.endswith("/malformed-response") for cause in cell.get("tolerated", ())):
         return False  # the guard's proxy closes the connection at a malformed response that this client would accept
     # If the server lacks an optional feature, the client would just time out.
-    return use in (PRODUCE, GROUP) or cell.get("predicted", cell["verdict"]) in (matrix.WORKS, matrix.BROKEN)
+    return use in (PRODUCE, GROUP) or cell["predicted"] in (matrix.WORKS, matrix.BROKEN)
 
 
 def _suite_counts(cells: Mapping[str, UseCell]) -> SuiteCounts:

@@ -290,7 +290,6 @@ def add_run(cell: UseCell, run: LibraryRun) -> None:
     - If the test timed out, "works" becomes "not tested", because the server or this machine may just be slow.
     """
     cell["run"] = run.copy()
-    cell.setdefault("predicted", cell["verdict"])  # a resumed report of klamm 0.2 lacks it
     if run["outcome"] == PASSED:
         cell["causes"] = [cause for cause in cell["causes"] if cause not in cell.get("refutable", ())]
         cell |= {"verdict": BROKEN if cell["causes"] else WORKS, "missing": []}

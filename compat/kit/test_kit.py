@@ -88,8 +88,7 @@ def test_an_allow_list_only_grows(tmp_path: Path) -> None:
 def test_a_run_that_was_cut_off_goes_on(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     card = tmp_path / "card.json"
     before = {**_report(({"a": 1}, {"a": 1})), "target": "klamm", "against": "kafka", "short": False, "is_part": True,
-              "left_out": 0, "unfinished": True}  # fmt: skip
-    before.pop("skipped", None)  # klamm 0.1 did not write it
+              "quick": False, "restart": False, "left_out": 0, "unfinished": True}  # fmt: skip
     card.write_text(json.dumps(before))
     assert main(["compat", "run", "--only", "module.case", "--json", str(card), "--resume"]) == 2  # no such case
     arguments = ["compat", "run", "--only", "api_versions.advertised", "--no-suites", "--json", str(card), "--resume"]
@@ -99,6 +98,10 @@ def test_a_run_that_was_cut_off_goes_on(tmp_path: Path, capsys: pytest.CaptureFi
     for option in ("--short", "--quick"):
         assert main([*arguments, option]) == 2
         assert "another run" in capsys.readouterr().err
+    del before["restart"]
+    card.write_text(json.dumps(before))
+    assert main(arguments) == 2
+    assert "another run" in capsys.readouterr().err
 
 
 def test_suites_that_are_on_the_card_are_not_run_again() -> None:

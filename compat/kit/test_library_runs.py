@@ -93,7 +93,7 @@ def test_no_client_runs_while_an_address_leads_elsewhere(cluster, monkeypatch, c
 
 
 def test_a_refusal_excuses_only_its_own_library(cluster, monkeypatch):
-    """The report also lacks the keys that a resumed one from klamm 0.2 lacks, and one library is skipped."""
+    """One of the three libraries is skipped."""
     started = library_runs._started
 
     def with_a_foreign_topic(order):
@@ -104,7 +104,7 @@ def test_a_refusal_excuses_only_its_own_library(cluster, monkeypatch):
     monkeypatch.setattr(library_runs, "TIMEOUT_S", 3.0)
     report = _predicted("librdkafka", "kafka-python", "aiokafka")
     for row in report["clients"]:
-        row["uses"] = {"produce": {"verdict": WORKS, "missing": [], "causes": []}}
+        row["uses"] = {"produce": row["uses"]["produce"]}
     wanted = PairSpec(cluster.bootstrap_servers, RECORDED)
     cluster.fault("error", api="Produce", error="INVALID_RECORD", client_id="rdkafka", times=1)
     library_runs.add_to(report, wanted, lambda what: None, lambda suite: suite == "aiokafka")

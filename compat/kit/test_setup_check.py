@@ -61,8 +61,6 @@ def test_a_mishandled_setting_is_the_only_cause(run):
 
     before = report | {"causes": []}
     assert baseline.compared(before, report)["worse"]
-    del before["topic_settings"]
-    assert not baseline.compared(before, report)["worse"]
 
 
 def test_the_setup_does_not_excuse_a_server_that_loses_all_records(run, capsys):

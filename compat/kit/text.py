@@ -26,6 +26,7 @@ from compat.kit.report import (
     VersionRow,
     response_count,
 )
+from klamm.system.humanize import noun_for
 
 WIDTH = 140
 """The width at which long lines are wrapped."""
@@ -127,7 +128,8 @@ def version_ranges(versions: Mapping[str, Sequence[int]]) -> str:
 
 
 def counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+    """Format a count with thousands separators, such as "12,345 responses"."""
+    return f"{count:,} {noun_for(count, noun)}"
 
 
 def cause_facts(report: Report, cause: Cause) -> list[tuple[str, str]]:

@@ -349,35 +349,15 @@ def test_what_is_worse_than_a_baseline(before, now, is_worse):
     assert bool(baseline.compared(before, now)["worse"]) == is_worse
 
 
-NO_FEATURE = {"equal": 0, "unexplained": 0, "cut": "only if the server has finalized transaction.version 2"}
-
-
-@pytest.mark.parametrize(
-    ("case", "causes", "row", "listed_as"),
-    [
-        ("a.b", {"x": ("serious", 1, 2, "Produce", 9)}, {}, "new"),
-        ("a.b", {"x": ("serious", 1, 3, "Produce", 9)}, {}, "worse"),
-        ("a.b", OLD | {"y": ("serious", 3, 3, "Produce", 9)}, {}, "worse"),
-        ("everyday.rebalance", OLD | {"y": ("serious", 3, 3, "Produce", 9)}, {}, "worse"),
-        ("everyday.rebalance", OLD | {"JoinGroup/value/protocolType": ("serious", 3, 3, "Produce", 9)}, {}, "new"),
-        ("everyday.rebalance", OLD | {"SyncGroup/value/protocolType": ("serious", 3, 3, "Produce", 9)}, {}, "worse"),
-        ("everyday.rebalance", OLD | {"Produce/closed": ("serious", 3, 3, "Produce", 9)}, {}, "new"),
-        ("everyday.acks_0", OLD | {"Produce/closed": ("serious", 3, 3, "Produce", 9)}, {}, "worse"),
-        ("everyday.rebalance", {}, NO_FEATURE | {"cut": "the server did not respond to 3 Produce requests"}, "new"),
-        (
-            "everyday.rebalance",
-            {},
-            NO_FEATURE | {"cut": "the server did not respond to 3 InitProducerId requests"},
-            "worse",
-        ),
-        ("everyday.transactions_v2", {}, NO_FEATURE, "new"),
-        ("everyday.transactions_v2", {}, NO_FEATURE | {"cut": "the server did not respond"}, "worse"),
-    ],
-)
-def test_a_baseline_from_0_2_does_not_fail_for_changes_of_the_kit(case, causes, row, listed_as):
-    before, now = run_with(OLD, case=case), run_with(causes, case=case, **row) | {"restart": False}
-    assert [key for key in ("worse", "new") if baseline.compared(before, now)[key]] == [listed_as]
-    assert baseline.compared(before | {"restart": False}, now)["worse"]
+def test_a_baseline_without_the_optional_keys_loads_and_excuses_nothing(tmp_path):
+    saved = run_with(OLD)
+    del saved["quick"]
+    assert saved.keys().isdisjoint({"restart", "quick", "clients", "workload", "topic_settings"})
+    (tmp_path / "baseline.json").write_text(json.dumps(saved))
+    now = run_with({"x": ("serious", 1, 2, "Produce", 9)}) | {"restart": False, "quick": False}
+    before = baseline.read(tmp_path / "baseline.json", now)
+    assert [change["cause"] for change in baseline.compared(before, now)["worse"]] == ["x"]
+    assert not baseline.compared(before, saved | {"restart": False})["worse"]
 
 
 @pytest.mark.parametrize(("outcome", "is_worse"), [("passed", True), ("timed out", False), ("not run", False)])
