@@ -137,8 +137,7 @@ def data_file(result: Result) -> str:
         return json.dumps(_rounded(value))
 
     kept = _stored_samples(result)
-    run = f'"version": {line(result.get("version"))},\n'  # a run of klamm 0.3 or earlier has none
-    run += "".join(f'"{key}": {line(result[key])},\n' for key in _KEPT)
+    run = "".join(f'"{key}": {line(result[key])},\n' for key in ("version", *_KEPT))
     samples = ",\n".join(f'"{metric}": {line(sides)}' for metric, sides in kept.items())
     shown = trusted({**result, "samples": kept})
     rows = [{"part": _part_of(row["metric"])} | row for row in report.rows(kept)]

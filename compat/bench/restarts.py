@@ -1,6 +1,6 @@
 """Measures the CPU time of a restart after a long history, on klamm and on Kafka. Linux only.
 
-python -m compat.bench.restarts --before ../klamm-0.3 --scale 1 3
+python -m compat.bench.restarts --scale 1 3
 """
 
 from __future__ import annotations
@@ -13,15 +13,14 @@ import statistics
 import subprocess
 import sys
 import time
-import tomllib
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from compat.bench import brokers, histories, measure, separate_runs
 from compat.bench.histories import HISTORIES
-from compat.harness.kafka_jars import ROOT
 from compat.harness.targets import KafkaTarget, ProcessTarget
+from klamm import __version__
 from klamm.kproto.release import KAFKA_VERSION
 
 _DELETE_DELAY: Final = "log.segment.delete.delay.ms"
@@ -63,7 +62,7 @@ def _write(target: ProcessTarget, history: histories.History, size: int, idle_s:
 
 def _measure(name: str, size: int, side: str, options: argparse.Namespace, keep: Path | None) -> dict[str, float]:
     history = HISTORIES[name]
-    target = brokers.makers(options.before)[side]()
+    target = brokers.makers(None)[side]()
     # The other benchmarks shorten this delay, which hides what the directories of deleted topics cost a startup.
     if isinstance(target, KafkaTarget):
         del target.properties[_DELETE_DELAY]
@@ -77,10 +76,6 @@ def _measure(name: str, size: int, side: str, options: argparse.Namespace, keep:
             killed.parent.mkdir(parents=True, exist_ok=True)
             shutil.move(target.data_dir, killed)
         seconds[f"{side} restart"] = _restart_s(target, history, killed, options.rounds if side == "klamm" else 1)
-        if side == "before":
-            assert isinstance(target, brokers.Klamm)
-            target.tree = ROOT
-            seconds["upgrade"] = _restart_s(target, history, killed, options.rounds)
         return seconds
     finally:
         target.remove()
@@ -101,10 +96,6 @@ def _rows(options: argparse.Namespace) -> Iterator[Row]:
             yield row
 
 
-def _version(tree: Path) -> str:
-    return str(tomllib.loads((tree / "pyproject.toml").read_text(encoding="utf-8"))["project"]["version"])
-
-
 def main(arguments: Sequence[str] | None = None) -> None:
     names = [name for name in HISTORIES if name != "none"]
     parser = argparse.ArgumentParser(prog="python -m compat.bench.restarts", description=__doc__.partition("\n")[0])
@@ -112,20 +103,16 @@ def main(arguments: Sequence[str] | None = None) -> None:
     add("--scale", type=float, nargs="+", default=[1], help="factors for the sizes; after the first, only klamm runs")
     add("--histories", nargs="+", choices=names, default=names)
     add("--sides", nargs="+", choices=["klamm", "kafka"], default=["klamm", "kafka"])
-    add("--before", type=Path, metavar="DIR", help="also measure this earlier checkout, and klamm on its files")
     add("--idle", type=float, default=3, metavar="SECONDS", help="the pause before the kill (default: 3)")
-    add("--rounds", type=int, default=3, help="the restarts of this klamm; the slower servers restart once")
+    add("--rounds", type=int, default=3, help="the restarts of klamm; Kafka restarts once")
     add("--publish", action="store_true", help="store the results, which `python -m tools.docs` puts into the manual")
     add("--keep", type=Path, metavar="DIR", help="keep the histories of the further scales here, and reuse them")
     options = parser.parse_args(arguments)
-    if options.before:
-        options.sides.append("before")
     busy_before = measure.busy_cores()
     seconds = dict(_rows(options))
     run = separate_runs.Restarts(
         date=time.strftime("%Y-%m-%d"),
-        version=_version(ROOT),
-        before_version=_version(options.before) if options.before else None,
+        version=__version__,
         kafka=KAFKA_VERSION,
         cores=os.cpu_count(),
         busy_cores=max(busy_before, measure.busy_cores()),

@@ -77,7 +77,6 @@ class Restarts(TypedDict):
 
     date: str
     version: str
-    before_version: str | None
     kafka: str
     cores: int | None
     busy_cores: float
@@ -98,7 +97,7 @@ def _table(title: str, columns: Mapping[str, str], rows: Mapping[str, Mapping[st
 
 
 def restart_tables(run: Restarts) -> str:
-    """Format a run's conditions and results as Markdown. If it names an earlier klamm, that gets columns too."""
+    """Format a run's conditions and results as Markdown."""
     conditions = (
         f"klamm {run['version']} was measured on {run['date']}, on {run['cores']} cores. Other processes used "
         f"at most {run['busy_cores']:.2f} of them just before and after the run. "
@@ -106,9 +105,6 @@ def restart_tables(run: Restarts) -> str:
     )
     restart_columns = {"klamm restart": "klamm", "kafka restart": f"Kafka {run['kafka']}"}
     write_columns = {"klamm write": "klamm", "klamm idle": "klamm while idle"}
-    if before := run["before_version"]:
-        restart_columns |= {"before restart": f"klamm {before}", "upgrade": f"klamm on the files of {before}"}
-        write_columns["before write"] = f"klamm {before}"
     written = dict(list(run["seconds"].items())[1:])
     restarts = _table("CPU time of a restart, by history", restart_columns, run["seconds"])
     writes = _table("CPU time to write the history", write_columns, written)
@@ -117,6 +113,5 @@ def restart_tables(run: Restarts) -> str:
 
 def sections() -> list[str]:
     run: Restarts = json.loads(RESTARTS.read_text(encoding="utf-8"))
-    run["before_version"] = None  # the manual has no figures of earlier versions
     restarts = restart_tables(run)
     return ["## Restarting an old directory", restarts, _RESTART_METHOD, _CONTAINERS, _RECORD_PATH]

@@ -36,7 +36,7 @@ RUN: dict[str, Any] = {
     "machine": {"cores": 16, "python": "3.14.0", "system": "Linux"}, "rounds": 5, "minutes": 30, "sent": {},
     "native_modules": {"klamm": ["_native.so"]}, "cold": {}, "failed": {}, "samples": SAMPLES,
     "load_before": 0.1, "seconds": 0.4, "compiler_shares": {}, "rows": [], "is_short": False,
-    "machine_speeds": dict.fromkeys(SAMPLES, 50.0),
+    "machine_speeds": dict.fromkeys(SAMPLES, 50.0), "version": "0.0.1",
 }  # fmt: skip
 
 
@@ -66,7 +66,8 @@ def test_goals_and_stored_rows_name_known_metrics() -> None:
 def test_the_page_and_the_readme_come_from_the_same_run() -> None:
     text, readme = page_and_readme()
     row = "| transactions with 10 partitions | 900/s | 600/s |"
-    assert "on 2027-01-01" in text and f"{row} 1.5 times better |" in text and "| uncertain |" not in text
+    assert "on 2027-01-01" in " ".join(text.split())
+    assert f"{row} 1.5 times better |" in text and "| uncertain |" not in text
     assert f"| --- | --- | --- |\n{row}\n\n" in readme
     assert '"before"' not in publishing.data_file(RUN)
 
@@ -194,7 +195,6 @@ def test_measure_writes_a_doubtful_run_with_a_warning(
 
 def test_the_page_names_the_measured_version_instead_of_the_current_one() -> None:
     assert "klamm 0.0.7 (commit c0ffee00)" in page_and_readme(version="0.0.7")[0]
-    assert "klamm of an unknown version" in page_and_readme()[0]
 
 
 def test_the_committed_run_has_no_warning() -> None:
