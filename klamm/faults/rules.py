@@ -37,8 +37,6 @@ _LOSSES: Final = {"lose_request": REQUEST, "lose_response": RESPONSE}
 """Aliases for `do=close` with `side=request` or `side=response`."""
 _ACTIONS: Final = (ERROR, *_LOSSES, DELAY, HOLD, COUNT, DROP, CLOSE, CUT, GARBLE, THROTTLE, RUN, CORRUPT)
 _REQUIRED: Final = {DELAY: "ms", ERROR: "error", CUT: "bytes", GARBLE: "bytes", THROTTLE: "bytes_per_s", RUN: "control"}
-_SIDES: Final = {REQUEST: REQUEST, RESPONSE: RESPONSE, "answer": RESPONSE}
-"""Maps each accepted value of the key `side` to its meaning. `answer` is the older name of `response`."""
 KEYS: Final = {
     "name", "api", "version", "client_id", "topic", "partition", "group", "connection", "nth", "times", "probability",
     "do", "side", "ms", "error", "forward", "bytes", "bytes_per_s", "node", "transactional_id", "seed", "optional",
@@ -134,7 +132,7 @@ class Rule:
             raise RuleError(f"do={do} requires {required}")
         self.do = CLOSE if do in _LOSSES else do
         default_side = _LOSSES.get(do, REQUEST if do == RUN else RESPONSE)
-        self.side = _SIDES[_choice(settings, "side", tuple(_SIDES), default_side)]
+        self.side = _choice(settings, "side", (REQUEST, RESPONSE), default_side)
         if self.side != _LOSSES.get(do, self.side):
             raise RuleError(f"do={do} contradicts side={self.side}")
         if do == CORRUPT and self.side == REQUEST:
@@ -507,7 +505,7 @@ def _check_numbers(rule: Rule, settings: Mapping[str, object]) -> None:
 def warn_if_unmatchable(rules: Iterable[Rule]) -> None:
     """Log a warning for each rule that can never match.
 
-    Such a rule is not an error, because earlier releases accepted it.
+    The control `fault` refuses such a rule, but the command line and the proxy start with it.
     """
     for rule in rules:
         if reason := never_matches(rule):

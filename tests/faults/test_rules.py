@@ -79,10 +79,10 @@ def test_refused(text: str, word: str) -> None:
         parse_rule(text)
 
 
-def test_the_older_name_of_a_side() -> None:
-    assert (
-        parse_rule("do=drop,side=answer").side == parse_rule("do=drop,side=response").side == parse_rule("do=drop").side
-    )
+def test_the_side_is_the_request_or_the_response() -> None:
+    assert parse_rule("do=drop,side=response").side == parse_rule("do=drop").side
+    with pytest.raises(RuleError, match="side"):
+        parse_rule("do=drop,side=answer")
 
 
 @pytest.mark.parametrize("text", ["[[rule]", "rule = 3", "rule = [3]"])
