@@ -137,7 +137,7 @@ def _format_missing(log_dirs: LogDirs, existing: MetaProperties | None, options:
         misplaced = f"{directory.path}/{METADATA_PARTITION_DIR}"
         if directory is metadata_dir or not log_dirs.disk.exists(misplaced):
             continue
-        # An earlier version, started without metadata.log.dir, may have left an empty log here.
+        # A data directory can have an empty metadata log here, from a startup without metadata.log.dir. Ignore it.
         if has_metadata(directory) or find_snapshots(log_dirs.disk, misplaced) or not has_metadata(metadata_dir):
             raise StorageError(
                 f"{misplaced} exists, but the directory of the metadata log is {metadata_dir.path}: set "

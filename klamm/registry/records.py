@@ -18,13 +18,13 @@ _TENANT: Final = "default"
 _CURRENT_TEXT: Final = ("klamm.text", b"2")
 """The record header which says that a schema's text is in the current format.
 
-All schema records have this header, except the records of `is_former` schemas, whose text may be in the format of an
-earlier klamm release. A header is used because Confluent's registry ignores headers, and compaction keeps them.
+A record without it is an `is_former` schema, whose text may be in the format of `ParsedSchema.former_text`. A header is
+used because Confluent's registry ignores headers, and compaction keeps them.
 """
 _EXACT_ESCAPES: Final = ("klamm.text", b"3")
 """The record header which says that a schema's text has correct escapes (`StoredSchema.has_exact_escapes`).
 
-It is written in addition to `_CURRENT_TEXT`, because earlier klamm releases look for that header.
+A record that has it has `_CURRENT_TEXT` too.
 """
 
 
@@ -130,7 +130,7 @@ def association_record(association: Json, now_ms: int, *, exists: bool = True) -
 
 
 def stored_schema(value: Json, timestamp_ms: int, *, is_former: bool, has_exact_escapes: bool) -> StoredSchema:
-    """Convert the value of a schema record to a `StoredSchema`. The record may be from an older release.
+    """Convert the value of a schema record to a `StoredSchema`. Optional fields may be missing.
 
     Raises KeyError, TypeError or ValueError.
     """

@@ -211,7 +211,7 @@ class Registration:
         return _Canonical(replace(content, text=parsed.text), parsed)
 
     def _miscased(self, subject: str, schema: _Canonical, *, deleted: bool) -> _Canonical | None:
-        """Find a copy of the schema that an earlier klamm release stored with wrong escapes (see `json_text.miscased`).
+        """Find a stored copy of the schema that has wrong escapes (see `json_text.miscased`).
 
         If there is such a copy, it is used, so that the schema keeps its id and version.
         """
@@ -223,9 +223,9 @@ class Registration:
         return None if known is None or known.has_exact_escapes else earlier
 
     def _former(self, subject: str, stored_in: str, content: SchemaContent, is_normal: bool) -> SchemaContent | None:
-        """Find a stored copy of the schema in the text format of an earlier klamm release, or return None.
+        """Find a stored copy of the schema in the format of `ParsedSchema.former_text`, or return None.
 
-        Such a schema keeps its id, even if the current release would reject the schema.
+        Such a schema keeps its id, even if it would be rejected as a new schema.
         """
         parsed, latest = self._parser.parse(content, subject), self._state.latest(stored_in)
         variants = [content]
@@ -249,8 +249,7 @@ class Registration:
         return in_other_form or stored_as([text] if is_normal else [text, content.text], is_anywhere=True)
 
     def _has_former(self, subject: str, content: SchemaContent, is_anywhere: bool) -> bool:
-        """Return whether the subject has this schema in a version that an earlier release or another program wrote
-        (`is_former`).
+        """Return whether the subject has this schema in a version that is marked `is_former`.
 
         If `is_anywhere` is set, the versions of all subjects in the context count, including soft-deleted ones.
         """

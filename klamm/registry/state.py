@@ -54,9 +54,7 @@ class RegistryState:
         self.associations: dict[str, tuple[Json, int, int]] = {}
         """Maps an association's record key to the association, its creation time, and the time of its last update."""
         self.has_former_texts = False
-        """Whether any loaded schema was written by an earlier klamm release or another program
-        (`StoredSchema.is_former`).
-        """
+        """Whether any loaded schema is marked `StoredSchema.is_former`."""
         self.removals = 0
         """The number of versions that were removed or replaced.
 

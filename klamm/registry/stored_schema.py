@@ -88,7 +88,7 @@ class StoredSchema:
     timestamp_ms: int = 0
     """When the record was written."""
     is_former: bool = False
-    """Whether an earlier klamm release or another program wrote this version.
+    """Whether this version's record lacks the header `klamm.text`, as the records of other programs do.
 
     If so, its text may be in the format of `ParsedSchema.former_text`.
     """

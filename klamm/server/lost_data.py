@@ -175,7 +175,7 @@ class LostData:
         """Return whether a move explains why the replica has no log, so that it does not count as lost."""
         if self._log_dirs.has_offline:
             return replica.key in scan.moved  # it stays offline
-        # klamm 0.3 could be killed after deleting the old log, and before renaming the future log.
+        # An interrupted move can leave only the future log, in the directory that the metadata assigns to the replica.
         assigned = self._log_dirs.online_directory(replica.partition.directory(self._node_id))
         return assigned in scan.futures.get(replica.key, ()) and not self._is_any_directory_gone()
 

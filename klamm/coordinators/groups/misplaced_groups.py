@@ -1,7 +1,7 @@
 """Moves groups to the `__consumer_offsets` partition in which Kafka looks for them.
 
-Earlier klamm versions chose a different partition if a group id's hash was negative, so their data directories have
-these groups in the wrong partition. A group is moved as soon as this broker leads both partitions.
+A data directory can store a group in the partition `(hash & 0x7FFFFFFF) % count`, which differs from Kafka's if the
+group id's hash is negative. Such a group is moved as soon as this broker leads both partitions.
 
 Offsets that an open transaction in the target also commits stay in the source. The move is retried whenever this broker
 loads a shard or a request needs the group's offsets, and finishes once the transaction has ended.

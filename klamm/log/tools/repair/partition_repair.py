@@ -31,6 +31,7 @@ from klamm.log.tools.repair.guarded_disk import GuardedDisk
 from klamm.log.tools.repair.segment_edits import Edit, Ending, NoRoomForMarker, interrupted_transactions, plan_edits
 from klamm.log.tools.verify.findings import offsets_text
 from klamm.runtime.io_thread import InlineIo
+from klamm.system.humanize import counted
 
 if TYPE_CHECKING:
     from klamm.log.disk.disk import Disk
@@ -228,7 +229,7 @@ def _rewrite(actions: Actions, path: str, edits: list[Edit]) -> None:
         actions.do(Action(CUT, path, message), work)
     elif damages:
         taken = sum(damage.end - damage.position for damage in damages)
-        places = f"{len(damages)} place{'s' if len(damages) > 1 else ''}"
+        places = counted(len(damages), "place")
         actions.do(Action(DROP, path, f"{taken} bytes in {places} are removed, the rest is kept"), work)
     elif not actions.is_dry_run:
         work()

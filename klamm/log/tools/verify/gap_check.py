@@ -46,5 +46,5 @@ def _evidence_of_loss(hole: Hole, checked: PartitionChecked, may_compact: bool) 
     if may_compact or checked.settings.cleaned_offset or checked.is_sparse:
         return None
     if hole.path in checked.repaired_segments:
-        return None  # up to 0.4, a repair left a gap where it had dropped the end of a segment
+        return None  # a repaired log can have a gap where the repair has dropped the end of a segment
     return "and nothing shows that the log was compacted"
