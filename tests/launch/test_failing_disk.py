@@ -10,8 +10,8 @@ from klamm.launch.node import NodeInProcess
 from klamm.launch.plan import plan_cluster
 from klamm.launch.runner import START_ERRORS, Runner, error_text
 from klamm.launch.spec import ClusterSpec
-from klamm.log.disk.faulty_disk import FaultyDisk
 from tests.cli.commands import KLAMM, started
+from tests.disk.faulty_disk import FaultyDisk
 
 
 def block_checkpoints(directory):

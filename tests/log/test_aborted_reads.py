@@ -9,11 +9,11 @@ import pytest
 
 from klamm.kproto.records import CONTROL_ABORT, CONTROL_COMMIT, Record, build_batch, control_key
 from klamm.log.cleaner.plan import dirtiness, prepare_plan
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.partition.validation import COORDINATOR
 from klamm.log.segment.txn_index import TxnIndex
 from tests.counting import bytecodes
+from tests.disk.faulty_disk import FaultyDisk
 
 DAY_MS = 86_400_000
 

@@ -14,12 +14,12 @@ import pytest
 
 from klamm.kproto import errors, records
 from klamm.log.disk.disk import RealDisk
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import validation
 from klamm.log.segment.open_segments import OpenSegments
 from klamm.system.descriptors import DESCRIPTORS, importing
+from tests.disk.faulty_disk import FaultyDisk
 
 resource = pytest.importorskip("resource", reason="not on Windows: its limit of descriptors cannot be lowered")
 

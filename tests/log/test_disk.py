@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from klamm.log.disk.disk import Disk, LockedError, RealDisk
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.system.calls import SYSTEM
+from tests.disk.faulty_disk import FaultyDisk
 
 DISKS: dict[str, Callable[[], Disk]] = {
     "real": RealDisk,

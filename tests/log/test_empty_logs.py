@@ -7,8 +7,8 @@ import errno
 import pytest
 
 from klamm.kproto.errors import KafkaError
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import LogConfig
+from tests.disk.faulty_disk import FaultyDisk
 
 ID = b"\x11" * 16
 FIRST = "00000000000000000000"

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from klamm.log.disk.disk_faults import PowerCut
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.runtime.io_thread import InlineIo
+from tests.disk.disk_faults import PowerCut
+from tests.disk.faulty_disk import FaultyDisk
 
 SEEDS = range(60)
 

@@ -11,11 +11,11 @@ import pytest
 
 from klamm.kproto.errors import KafkaError
 from klamm.log.dirs import future_log
-from klamm.log.disk.disk_faults import PowerCut
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import TryLater
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.partition_log import PartitionLog
+from tests.disk.disk_faults import PowerCut
+from tests.disk.faulty_disk import FaultyDisk
 
 ID = b"\x11" * 16
 KEY = "t", 0

@@ -5,11 +5,11 @@ import errno
 import pytest
 
 from klamm.kproto import errors, records
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.runtime.io_thread import InlineIo
 from tests.deferred_io import DeferredIo, HalfwayIo
+from tests.disk.faulty_disk import FaultyDisk
 
 
 @pytest.fixture

@@ -12,7 +12,6 @@ import pytest
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.partition import validation
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
@@ -20,6 +19,7 @@ from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.producers.producer_state import ProducerState
 from klamm.log.segment.segment import LogSegment
 from tests.deferred_io import DeferredIo
+from tests.disk.faulty_disk import FaultyDisk
 
 
 def state(log: Any) -> Any:

@@ -17,7 +17,6 @@ from klamm.log.dirs import deleted_partitions, future_log
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import Disk, RealDisk
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import LogDirError
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import partition_log
@@ -26,6 +25,7 @@ from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.io_thread import ThreadIo
 from klamm.runtime.runtime import Runtime
 from tests.deferred_io import DeferredIo
+from tests.disk.faulty_disk import FaultyDisk
 
 ID = b"\x11" * 16
 OTHER = b"\x22" * 16

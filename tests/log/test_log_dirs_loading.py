@@ -15,7 +15,6 @@ from klamm.log.dirs.leftovers import PartitionName, parse_name, suffixed_name
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import RealDisk
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import LogDirError
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import recovery
@@ -24,6 +23,7 @@ from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.runtime import Runtime
 from klamm.runtime.steps import run_to_completion
 from tests.clock import FakeClock
+from tests.disk.faulty_disk import FaultyDisk
 
 ID = b"\x11" * 16
 OTHER = b"\x22" * 16

@@ -7,10 +7,10 @@ import pytest
 from klamm.kproto import records
 from klamm.kproto.errors import KafkaError
 from klamm.log.disk.disk import RealDisk
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.producers import producer_state
 from klamm.log.producers.producer_state import ProducerState, read_marker
 from tests.deferred_io import DeferredIo
+from tests.disk.faulty_disk import FaultyDisk
 from tests.log.follower_logs import fetched, offsets
 
 

@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record, build_batch
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.partition import partition_metadata, timestamps
 from klamm.log.producers.producer_snapshot import encode
 from klamm.runtime.io_thread import InlineIo
 from tests.deferred_io import DeferredIo
+from tests.disk.faulty_disk import FaultyDisk
 from tests.log.conftest import LogHarness
 
 SMALL = {"internal.segment.bytes": 2000, "index.interval.bytes": 300}

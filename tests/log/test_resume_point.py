@@ -9,7 +9,6 @@ import pytest
 
 from klamm.kproto.formats.control_records import end_of_transaction
 from klamm.log.dirs.log_dirs import LogDirs
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import resume_point, validation
 from klamm.log.partition.partition_log import PartitionLog
@@ -18,6 +17,7 @@ from klamm.log.producers.producer_replay import replay
 from klamm.log.producers.producer_state import ProducerState
 from tests.counting import bytecodes
 from tests.deferred_io import DeferredIo
+from tests.disk.faulty_disk import FaultyDisk
 from tests.log.conftest import LogHarness
 
 CONFIG = {"index.interval.bytes": 300}

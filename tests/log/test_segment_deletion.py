@@ -9,8 +9,8 @@ import pytest
 
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.log.disk.faulty_disk import FaultyDisk
 from tests.deferred_io import DeferredIo
+from tests.disk.faulty_disk import FaultyDisk
 
 
 def test_a_segment_stays_until_the_name_of_the_next_one_is_synced(harness: Any) -> None:

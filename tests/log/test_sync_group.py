@@ -13,13 +13,13 @@ import pytest
 
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk.disk import RealDisk
-from klamm.log.disk.disk_faults import PowerCut
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.sync_group import SyncGroup
 from klamm.log.log_config import LogConfig
 from klamm.log.partition.partition_metadata import read_topic_id
 from klamm.system.calls import SYSTEM
 from tests.deferred_io import DeferredIo
+from tests.disk.disk_faults import PowerCut
+from tests.disk.faulty_disk import FaultyDisk
 from tests.log.conftest import LogHarness
 
 OLD_ID, NEW_ID = b"o" * 16, b"n" * 16

@@ -14,13 +14,13 @@ import pytest
 from klamm.kproto import records
 from klamm.log.disk import checkpoint
 from klamm.log.disk.disk import RealDisk
-from klamm.log.disk.disk_faults import PowerCut
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import TooManyOpenFiles
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import validation
 from klamm.runtime.io_thread import LanesIo
 from tests.deferred_io import DeferredIo, HalfwayIo
+from tests.disk.disk_faults import PowerCut
+from tests.disk.faulty_disk import FaultyDisk
 from tests.log.conftest import LogHarness
 from tests.log.follower_logs import fetched, offsets
 

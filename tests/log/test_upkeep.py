@@ -10,9 +10,9 @@ import pytest
 from klamm.kproto import errors, records
 from klamm.kproto.errors import KafkaError
 from klamm.log.disk.disk import RealDisk
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.log_config import INT64_MAX
 from tests.deferred_io import DeferredIo
+from tests.disk.faulty_disk import FaultyDisk
 
 HOUR = 3_600_000
 

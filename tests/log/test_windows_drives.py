@@ -16,11 +16,11 @@ from klamm.log.dirs import future_log
 from klamm.log.disk import checkpoint
 from klamm.log.disk import disk as disk_module
 from klamm.log.disk.disk import RealDisk, is_busy
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import CLEAN_SHUTDOWN, RETRY_MS, FileInUse
 from klamm.log.disk.memory_disk import MEMORY_DIRECTORY
 from klamm.log.log_config import LogConfig
 from klamm.system.paths import absolute
+from tests.disk.faulty_disk import FaultyDisk
 from tests.log.cleaner.cleaned_logs import Cleaning, keys
 from tests.served_node import served_node
 

@@ -11,8 +11,8 @@ import pytest
 from klamm.kproto.messages.find_coordinator import FindCoordinatorRequest
 from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.records import Record, build_batch
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import CLEAN_SHUTDOWN
+from tests.disk.faulty_disk import FaultyDisk
 from tests.sim import nodes
 from tests.sim.bugs.log import MAC_BUGS
 from tests.sim.checks.history import History

@@ -16,11 +16,11 @@ from compat.harness.waiting import eventually
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.dirs import future_log
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import FileInUse
 from klamm.metadata.storage_format import StorageError
 from klamm.server.node import Node
 from klamm.server.replication import directory_reports
+from tests.disk.faulty_disk import FaultyDisk
 from tests.server.replication.failing_directories import append, create, in_directory, partition, start
 
 pytestmark = pytest.mark.posix("a path in memory would get a drive")

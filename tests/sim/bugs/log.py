@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
-from klamm.log.disk.faulty_disk import FaultyDisk, FaultyFile
 from klamm.log.disk.sync_group import SyncGroup
 from klamm.log.partition import segment_recovery
 from klamm.log.partition.epoch_checkpoint import LeaderEpochs
@@ -14,6 +13,7 @@ from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.partition.truncation import FileCut, Truncation
 from klamm.log.segment.segment import LogSegment
 from klamm.runtime.reply import Reply
+from tests.disk.faulty_disk import FaultyDisk, FaultyFile
 
 
 @contextmanager

@@ -12,13 +12,13 @@ from unittest import mock
 
 from klamm.kproto.uuids import UNASSIGNED_DIR
 from klamm.log.dirs import log_dirs
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import LogDir
 from klamm.log.partition import validation
 from klamm.metadata.image.partition import PartitionRegistration
 from klamm.metadata.raft import election_state
 from klamm.server.replication import following
 from klamm.server.replication.partition import Partition
+from tests.disk.faulty_disk import FaultyDisk
 from tests.sim.bugs import log as log_bugs
 from tests.sim.bugs import raft as raft_bugs
 

@@ -18,7 +18,6 @@ from unittest import mock
 
 from klamm.kproto.errors import KafkaError
 from klamm.log.dirs.scan import has_records
-from klamm.log.disk.disk_faults import Operation
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.metadata.raft.voters import Voter, VoterEndpoint, VoterSet
 from klamm.metadata.storage_format import ACCEPT_LOSS, StorageError
@@ -29,6 +28,7 @@ from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.sources.profiles import TEST
 from klamm.server.formatting import format_directories
 from klamm.server.node import Node
+from tests.disk.disk_faults import Operation
 from tests.sim.machines.disk import SimDisk, SimIo
 from tests.sim.machines.loop import START_MS, Owner, SimClock, SimLoop
 from tests.sim.machines.network import SimNetwork

@@ -13,12 +13,12 @@ from contextlib import ExitStack, contextmanager
 from posixpath import dirname
 from unittest import mock
 
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.memory_disk import MemoryDisk
 from klamm.log.partition import partition_log
 from klamm.metadata.raft import election_state
 from klamm.runtime.io_thread import Done, InlineIo, Work
 from klamm.server.network import connection, dispatch, listener
+from tests.disk.faulty_disk import FaultyDisk
 from tests.sim.machines.loop import Owner, SimLoop
 
 SCRATCH_BYTES = 2048

@@ -17,8 +17,8 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from klamm.kproto.errors import KafkaError
-from klamm.log.disk.disk_faults import PowerCut
 from klamm.runtime.clock import Timer
+from tests.disk.disk_faults import PowerCut
 
 STEPS_PER_SECOND_MAX = 300_000
 

@@ -15,7 +15,6 @@ from klamm.coordinators.shares.share_shard import ShareShard
 from klamm.kproto.formats.group_records import GroupMetadataKey
 from klamm.log.disk.log_dir import LogDir
 from klamm.log.disk.memory_disk import MemoryDisk
-from klamm.log.disk.unsynced import FileNode
 from klamm.log.partition.recovery import open_log
 from klamm.metadata.image import snapshot_records
 from klamm.metadata.log_replay import LogReplay, log_batches
@@ -25,6 +24,7 @@ from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.io_thread import InlineIo
 from klamm.runtime.steps import run_to_completion
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
+from tests.disk.unsynced import FileNode
 from tests.sim.checks.history import Violation
 from tests.sim.mixed.model.partition import DAY_MS
 from tests.sim.mixed.stored_state import difference, group_states, plain, producer_states, stores_producers

@@ -20,8 +20,6 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.records import Record, build_batch
 from klamm.log.dirs.log_dirs import LogDirs
 from klamm.log.disk import checkpoint
-from klamm.log.disk.disk_faults import Fault, PowerCut
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.disk.log_dir import CLEAN_SHUTDOWN, FileInUse
 from klamm.log.log_config import LogConfig
 from klamm.log.partition import partition_log, validation
@@ -32,6 +30,8 @@ from klamm.runtime.io_thread import Done, InlineIo, IoThread, Work
 from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from tests.clock import FakeClock
+from tests.disk.disk_faults import Fault, PowerCut
+from tests.disk.faulty_disk import FaultyDisk
 from tests.sim.checks.log_ledger import Ledger
 
 TOPIC_ID = bytes(range(16))

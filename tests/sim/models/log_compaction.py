@@ -12,9 +12,9 @@ from typing import Any
 from klamm.kproto import records
 from klamm.log.cleaner.log_cleaner import LogCleaner
 from klamm.log.cleaner.plan import CleanerSettings
-from klamm.log.disk.faulty_disk import FaultyDisk
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.runtime.io_thread import InlineIo
+from tests.disk.faulty_disk import FaultyDisk
 from tests.sim.checks.log_ledger import Ledger
 from tests.sim.models.log import ShuffledIo, World
 

@@ -15,9 +15,9 @@ from contextlib import closing
 from typing import Final
 
 from klamm.log.disk.disk import Buffer, DriveCache, File, Lock, LockedError
-from klamm.log.disk.disk_faults import DiskFaults, Operation, os_error
-from klamm.log.disk.unsynced import DirectoryNode, DirectoryTree, FileNode, Node
 from klamm.runtime.entropy import SeededEntropy
+from tests.disk.disk_faults import DiskFaults, Operation, os_error
+from tests.disk.unsynced import DirectoryNode, DirectoryTree, FileNode, Node
 
 _SPACE: Final = 1 << 40
 
