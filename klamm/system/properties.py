@@ -1,4 +1,7 @@
-"""Parses `server.properties` files, with the syntax of java.util.Properties.
+"""Parses files with the syntax of java.util.Properties, such as `server.properties`, and escapes their values.
+
+The parser is `javaproperties`. Importing it takes about 24 ms, and every restart reads `meta.properties`. So a file
+that has only plain `name=value` lines and comments, as klamm and Kafka write them, is split without that library.
 
 Properties keep their line numbers for error messages. The caller reads the file.
 """
@@ -6,15 +9,12 @@ Properties keep their line numbers for error messages. The caller reads the file
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from typing import Final
 
 from klamm.tuples import NamedTuple
 
-_BLANK: Final = " \t\f"
-_SEPARATOR: Final = r"(?s)(?:[^\\=: \t\f]|\\.)*"
-_ESCAPE: Final = r"(?s)\\(?:u(.{0,4})|(.?))"
-_ESCAPED: Final = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
+_PLAIN_LINE: Final = r"[ \t]*+(?:[#!][^\r]*+|([\w.-]++)[ \t]*+=[ \t\f]*+((?:[^\\\r]++|\\\\)*+))?"
+"""A blank line, a comment, or `name=value`. The only escape is the doubled backslash of a Windows path."""
 
 
 class Property(NamedTuple):
@@ -28,27 +28,54 @@ class Property(NamedTuple):
 class PropertiesError(ValueError):
     r"""Raised for a \u escape without four hexadecimal digits, which Java rejects too."""
 
-    def __init__(self, line: int, reason: str) -> None:
+    def __init__(self, line: int) -> None:
         self.line = line
-        super().__init__(f"line {line}: {reason}")
+        super().__init__(f"line {line}: \\u requires four hexadecimal digits; write \\\\ for a backslash")
 
 
 def parse_properties(text: str) -> list[Property]:
-    """Return the properties in file order. Duplicates are kept; the last one is meant to win."""
+    """Return the properties in file order. Raises PropertiesError.
+
+    Duplicates are kept; the last one is meant to win.
+    """
     properties = []
-    for number, line in _logical_lines(text):
-        match = re.match(_SEPARATOR, line)
-        assert match is not None
-        name, rest = match[0], line[match.end() :].lstrip(_BLANK)
-        if rest[:1] in ("=", ":"):
-            rest = rest[1:].lstrip(_BLANK)
-        properties.append(Property(_unescape(name, number), _unescape(rest, number), number))
+    for number, line in enumerate(text.split("\n"), 1):
+        plain = re.fullmatch(_PLAIN_LINE, line)
+        if plain is None:
+            return _parse_with_library(text)
+        if plain[1]:
+            properties.append(Property(plain[1], plain[2].replace("\\\\", "\\"), number))
+    return properties
+
+
+def _parse_with_library(text: str) -> list[Property]:
+    import javaproperties
+
+    properties, number = [], 1
+    try:
+        for element in javaproperties.parse(text):
+            if isinstance(element, javaproperties.KeyValue):
+                properties.append(Property(element.key, element.value, number))
+            number += len(re.findall(r"\r\n?|\n", element.source))
+    except javaproperties.InvalidUEscapeError:
+        raise PropertiesError(number) from None
     return properties
 
 
 def unescape_value(text: str) -> str:
-    """Parse `text` as a value in a properties file: remove leading blanks, and resolve escapes."""
-    return _unescape(text.lstrip(_BLANK), 1)
+    """Parse `text` as a value in a properties file: remove leading blanks, and resolve escapes.
+
+    Line breaks stay, as in a variable with a PEM key, but lose a backslash before them. Raises PropertiesError.
+    """
+    text = text.lstrip(" \t\f")
+    if "\\" not in text:
+        return text
+    import javaproperties
+
+    try:
+        return javaproperties.unescape(re.sub(r"(\\\\)|\\$", r"\1", text, flags=re.MULTILINE))
+    except javaproperties.InvalidUEscapeError:
+        raise PropertiesError(1) from None
 
 
 def escape_value(value: str) -> str:
@@ -61,42 +88,3 @@ def escape_for_java(value: str) -> str:
     """Escape a value like `escape_value`, but to pure ASCII, because Java reads the file as Latin-1."""
     units = escape_value(value).encode("utf-16-be", "surrogatepass").hex(" ", 2).split()
     return "".join(chr(int(unit, 16)) if unit < "0080" else f"\\u{unit}" for unit in units)
-
-
-def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Yield (line number, text) with continuation lines joined. Blank lines and comments are skipped."""
-    logical = ""
-    start = 0
-    continued = False
-    for number, natural in enumerate(re.split(r"\r\n|\r|\n", text), 1):
-        line = natural.lstrip(_BLANK)
-        if not continued or not logical:
-            if not continued and line[:1] in ("#", "!"):
-                continue
-            start = number
-        backslashes = len(line) - len(line.rstrip("\\"))
-        continued_next = backslashes % 2 == 1
-        logical += line[:-1] if continued_next else line
-        if not continued_next:
-            if logical:
-                yield start, logical
-            logical = ""
-        continued = continued_next
-    if logical:
-        yield start, logical
-
-
-def _unescape(text: str, line: int) -> str:
-    if "\\" not in text:
-        return text
-
-    def replace(match: re.Match[str]) -> str:
-        if (digits := match[1]) is not None:
-            if re.fullmatch(r"[0-9a-fA-F]{4}", digits) is None:
-                raise PropertiesError(line, "\\u requires four hexadecimal digits; write \\\\ for a backslash")
-            return chr(int(digits, 16))
-        return _ESCAPED.get(match[2], match[2])
-
-    # Combine escaped surrogate pairs, as Java's UTF-16 strings do.
-    plain = re.sub(_ESCAPE, replace, text)
-    return plain.encode("utf-16-le", "surrogatepass").decode("utf-16-le", "surrogatepass")

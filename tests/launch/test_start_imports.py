@@ -107,6 +107,16 @@ def test_a_start_imports_only_what_it_needs(tmp_path, arguments, variables, more
     assert "klamm.coordinators.groups.group_coordinator" in imported["consumed"]
 
 
+@pytest.mark.parametrize("more", [[], ["--brokers", "1"]], ids=["a node", "a cluster"])
+def test_a_restart_does_not_import_the_properties_library(tmp_path, more) -> None:
+    for _ in range(2):
+        with running(PROGRAM, [*START, *more], tmp_path) as process:
+            assert process.stdout.readline()
+            print(file=process.stdin, flush=True)
+            assert "javaproperties" not in json.loads(process.stdout.readline())
+    assert list(tmp_path.rglob("meta.properties"))
+
+
 WITHOUT_DESCRIPTORS = """
 import contextlib, os, resource, sys
 from klamm.testing import Cluster

@@ -251,8 +251,22 @@ def test_meta_properties(disk: MemoryDisk) -> None:
 
 
 @pytest.mark.parametrize(
+    ("start", "cluster_id"),
+    [
+        pytest.param(b"#\ncluster.id=a\\b \\=\\:#\xe9\\\\=\\u\\", "a\\b =:#é\\=\\u\\", id="klamm"),
+        pytest.param(
+            b"#\r\n#Fri Nov 21 05:21:00 UTC 2025\r\ncluster.id=a\\\\b \\=\\:\\#\\u00E9\r", "a\\b =:#é", id="Kafka"
+        ),
+    ],
+)
+def test_meta_properties_with_escapes(disk: MemoryDisk, start: bytes, cluster_id: str) -> None:
+    disk.write_atomic("/d/meta.properties", start + b"\nnode.id=1\nversion=1\n")
+    assert meta_properties.read(disk, "/d/meta.properties") == meta_properties.MetaProperties(cluster_id, 1, None)
+
+
+@pytest.mark.parametrize(
     ("text", "word"),
-    [("", "cluster.id is missing"), ("version=2", "version"),
+    [("", "cluster.id is missing"), ("version=2", "version"), ("version=1\ncluster.id=\\u", "line 2"),
      ("version=1\nnode.id=1\ndirectory.id=" + UUID, "cluster.id is missing"),
      ("version=1\ncluster.id=a\nnode.id=x\ndirectory.id=" + UUID, "x"),
      ("version=1\ncluster.id=a\nnode.id=1\ndirectory.id=zz", "UUID")],

@@ -1,10 +1,12 @@
-"""Compares the properties file reader with the javaproperties package."""
+"""The parser of properties files. compat/features/properties/ compares it with Java's."""
 
 from __future__ import annotations
 
-import javaproperties
+import subprocess
+import sys
+
 import pytest
-from hypothesis import example, given
+from hypothesis import given
 from hypothesis import strategies as st
 
 from klamm.system.properties import (
@@ -43,35 +45,11 @@ def test_a_server_properties_file() -> None:
     ]
 
 
-LINES = st.lists(st.text(alphabet=st.sampled_from(list("ab=:# !\\\t\f\n\ru0e9n\u00e9\u4e2d"))), max_size=6).map(
-    "\n".join
-)
-
-
-@given(LINES)
-@example("a=b\\\n\nc=d")
-@example("\\\n\n#x\na")
-@example("\\\n#x=1")
-@example("a\\\n=b")
-@example("a\\=b=c")
-@example("a = = b")
-@example("=b")
-@example(" \\\n \\\n a")
-@example("a=\\ud83d\\ude00")
-@example("a=\\ud83d")
-def test_equals_javaproperties(text: str) -> None:
-    try:
-        expected = javaproperties.loads(text)
-    except javaproperties.InvalidUEscapeError:
-        with pytest.raises(PropertiesError):
-            parse_properties(text)
-    else:
-        assert as_dict(text) == expected
-
-
-@given(st.dictionaries(st.text(min_size=1), st.text(), max_size=5))
-def test_reads_what_javaproperties_writes(properties: dict[str, str]) -> None:
-    assert as_dict(javaproperties.dumps(properties, timestamp=False)) == properties
+def test_a_plain_file_needs_no_library() -> None:
+    text = "#\n#Fri Nov 21 05:21:00 UTC 2025\n\nlog.dirs = C:\\\\data \nnode.id=1\n"
+    assert parse_properties(text) == [Property("log.dirs", "C:\\data ", 4), Property("node.id", "1", 5)]
+    program = f"import sys, klamm.system.properties as p; p.parse_properties({text!r}); print(*sys.modules)"
+    assert b"javaproperties" not in subprocess.check_output([sys.executable, "-c", program])
 
 
 @given(st.text())
@@ -93,6 +71,9 @@ def test_duplicates_are_kept() -> None:
 
 def test_unescape_value() -> None:
     assert unescape_value("  a\\tb\\\\ c ") == "a\tb\\ c "
+    assert unescape_value("a \\\nb\\\\\nc\\") == "a \nb\\\nc"
+    with pytest.raises(PropertiesError):
+        unescape_value("C:\\users")
 
 
 @pytest.mark.parametrize(

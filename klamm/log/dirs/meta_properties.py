@@ -6,10 +6,12 @@ Version 0 was written by a broker in ZooKeeper mode, and stays after a migration
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.uuids import uuid_bytes, uuid_text
 from klamm.log.disk.disk import InvalidFile
+from klamm.system.properties import PropertiesError, parse_properties
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -53,11 +55,12 @@ def read(disk: Disk, path: str) -> MetaProperties | None:
         text = disk.read(path).decode("latin-1")
     except FileNotFoundError:
         return None
-    values: dict[str, str] = {}
-    for line in text.splitlines():
-        name, separator, value = line.partition("=")
-        if separator and not line.lstrip().startswith(("#", "!")):
-            values[name.strip()] = value.strip().replace("\\:", ":").replace("\\=", "=")
+    if text.startswith("#\ncluster.id="):  # `write` escapes only = and :, and omits Java's line with the date
+        text = re.sub(r"\\(?![=:])", r"\\\\", text)
+    try:
+        values = {each.name: each.value.strip() for each in parse_properties(text)}
+    except PropertiesError as error:
+        raise InvalidMetaProperties(path, str(error)) from None
     # A file without a version has version 0, and is from a cluster that once used ZooKeeper.
     version = values.get("version", "0")
     if version not in ("0", "1"):

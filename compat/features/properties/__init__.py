@@ -1,0 +1,1 @@
+"""Compares klamm's parser of properties files with Java's."""
