@@ -19,6 +19,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.records import MAGIC, Batch
 from klamm.kproto.request import TopicPartition
+from klamm.system.iso_times import parse_iso_time
 from klamm.tuples import NamedTuple
 
 _DECODED_RECORDS_MAX: Final = 200_000
@@ -45,13 +46,7 @@ class Located(NamedTuple):
 
 def parse_time(text: str) -> int:
     """Parse an ISO 8601 time (UTC by default) into epoch milliseconds. Raises ValueError."""
-    text = text.strip()
-    # Python would take the sign in 2024-06-15+09:00 for a "T", and 18.30 for 0.3 seconds after 18:00.
-    text = re.sub(r"^(\d{4}-\d\d-\d\d|\d{8})(\+\d\d(?::?\d\d)?)$", r"\1T00:00\2", text)
-    if re.search(r"[T ]\d\d(:?\d\d)?[.,]\d", text):
-        raise ValueError(f"{text!r} has a fraction, but no seconds")
-    moment = datetime.fromisoformat(text)
-    return round((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp() * 1000)
+    return round(parse_iso_time(text).timestamp() * 1000)
 
 
 def doubts(position: Position, offsets: Mapping[TopicPartition, int], now_ms: int | None) -> list[str]:

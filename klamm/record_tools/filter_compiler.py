@@ -5,7 +5,7 @@ from __future__ import annotations
 import operator
 import re
 from collections.abc import Callable, Iterator, Sequence
-from datetime import UTC, datetime
+from datetime import datetime
 from decimal import Decimal
 from itertools import chain, islice
 from typing import Any, Final, TypeVar
@@ -19,6 +19,7 @@ from klamm.record_tools.filter_syntax import IS_NOT_NULL, IS_NULL, Term, alterna
 from klamm.record_tools.filter_syntax import FilterError as FilterError
 from klamm.record_tools.term_facts import FilterFacts, TermFacts
 from klamm.schemas.exact_json import Quantity, decimal_of, write_exact
+from klamm.system.iso_times import parse_iso_time
 from klamm.tuples import NamedTuple
 
 _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
@@ -449,7 +450,6 @@ def _number(value: Any) -> int | Decimal | None:
 def _moment(text: str) -> datetime | None:
     """Parse an ISO 8601 date or time, or return None. The defaults are midnight and UTC."""
     try:
-        moment = datetime.fromisoformat(text) if _DAY.match(text) else None
+        return parse_iso_time(text) if _DAY.match(text) else None
     except ValueError:
         return None
-    return moment if moment is None or moment.tzinfo else moment.replace(tzinfo=UTC)

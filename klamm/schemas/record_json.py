@@ -12,7 +12,7 @@ import math
 import re
 from collections.abc import Mapping
 from contextlib import suppress
-from datetime import UTC, date, datetime, time
+from datetime import date, datetime, time
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final
 from uuid import UUID
@@ -31,6 +31,7 @@ from klamm.schemas.exact_json import (
     write_exact,
 )
 from klamm.schemas.wire_prefix import read_id
+from klamm.system.iso_times import parse_iso_time
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -150,8 +151,7 @@ def time_ms(moment: str | datetime) -> int:
     As in Python, a datetime without a time zone is in local time. A string without one is in UTC.
     """
     if isinstance(moment, str):
-        moment = datetime.fromisoformat(moment)
-        moment = moment if moment.tzinfo else moment.replace(tzinfo=UTC)
+        moment = parse_iso_time(moment)
     return math.floor(round(moment.timestamp() * 1000, 3))
 
 

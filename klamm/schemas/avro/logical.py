@@ -15,6 +15,7 @@ from uuid import UUID
 from klamm.schemas.avro.schema import AvroSchema
 from klamm.schemas.exact_json import decimal_of, quantity
 from klamm.schemas.values import MismatchError, expected
+from klamm.system.iso_times import parse_iso_time
 
 DIGITS_MAX: Final = 1000
 _EPOCH: Final = datetime(1970, 1, 1)
@@ -122,7 +123,7 @@ def time_number(name: str, text: str) -> int:
     try:
         if not kind:
             return (date.fromisoformat(text) - _EPOCH.date()).days
-        moment = datetime.combine(_EPOCH, time.fromisoformat(rest)) if kind == "time" else datetime.fromisoformat(rest)
+        moment = datetime.combine(_EPOCH, time.fromisoformat(rest)) if kind == "time" else parse_iso_time(rest, None)
         if kind == "timestamp" and moment.tzinfo:
             moment = moment.astimezone(UTC).replace(tzinfo=None)
         if len(fraction) <= digits and not moment.tzinfo and not moment.microsecond:
