@@ -37,9 +37,17 @@ def _overlapping_hosts(family: int, host: str) -> set[str]:
         return {_WILDCARD[family]}
     if _IS_WINDOWS:  # an exclusive bind of the wildcard fails if any address has the port
         return set()
-    from klamm.system.interfaces import interface_addresses
-
     return {_LOOPBACK[family], *interface_addresses(family)}
+
+
+def interface_addresses(family: int) -> list[str]:
+    """Return the network interfaces' addresses of one family.
+
+    Resolving the machine's name is no substitute: it misses addresses, and can block for seconds on a Mac.
+    """
+    import psutil
+
+    return [each.address for addresses in psutil.net_if_addrs().values() for each in addresses if each.family == family]
 
 
 def _is_taken(family: int, host: str, port: int, is_shared: bool) -> bool:

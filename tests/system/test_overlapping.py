@@ -9,7 +9,7 @@ import pytest
 
 from klamm.cli.kafka_tools import zookeeper_server_start
 from klamm.launch.ports import Ports, is_free
-from klamm.system import interfaces, overlapping, tcp
+from klamm.system import overlapping, tcp
 from klamm.testcontainers.ports import Ports as ContainerPorts
 from tests.system.ipv6 import needs_ipv6
 
@@ -101,7 +101,7 @@ def system(request, monkeypatch):
         monkeypatch.setattr(tcp.SYSTEM, "prepare_binding", prepare_binding)
         monkeypatch.setattr(tcp, "_ALLOWS_OVERLAP", True)
         monkeypatch.setattr(overlapping, "_IS_WINDOWS", request.param is WindowsSocket)
-        monkeypatch.setattr(interfaces, "interface_addresses", lambda family: [INTERFACE] * (family == socket.AF_INET))
+        monkeypatch.setattr(overlapping, "interface_addresses", lambda family: [INTERFACE] * (family == socket.AF_INET))
     system = System(request.param)
     yield system
     for each in system.opened:
@@ -199,5 +199,5 @@ async def test_port_0_avoids_a_port_that_macos_takes_for_free(system, own, other
 
 
 def test_the_interfaces_have_the_loopback_addresses():
-    assert "127.0.0.1" in interfaces.interface_addresses(socket.AF_INET)
-    assert "::1" in interfaces.interface_addresses(socket.AF_INET6)
+    assert "127.0.0.1" in overlapping.interface_addresses(socket.AF_INET)
+    assert "::1" in overlapping.interface_addresses(socket.AF_INET6)
