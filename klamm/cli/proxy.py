@@ -192,11 +192,12 @@ def _access(args: argparse.Namespace) -> ClientSecurity:
 def parse_address(text: str) -> tuple[str, int]:
     """Parse `host:port`, `:port` (127.0.0.1) or `[v6]:port`. Raises RuleError."""
     from klamm.faults.rules import RuleError
+    from klamm.system.addresses import PORT_MAX, address_parts
 
-    host, _, port = text.rpartition(":")
-    if not port.isdecimal() or int(port) > 0xFFFF:
+    host, port = address_parts(text)
+    if not port.isdecimal() or int(port) > PORT_MAX:
         raise RuleError(f"{text!r} must have the form HOST:PORT")
-    return host.strip("[]") or "127.0.0.1", int(port)
+    return host or "127.0.0.1", int(port)
 
 
 def _rules(args: argparse.Namespace) -> list[Rule]:

@@ -28,6 +28,7 @@ from klamm.kproto.schema import Message, RecordBytes
 from klamm.runtime.reply import Reply
 from klamm.runtime.tasks import spawn
 from klamm.system import tcp_reset
+from klamm.system.addresses import address_text
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -133,7 +134,7 @@ class Channel:
             return reply
         self._unsent.append(unsent)
         if self._connection is None and self._connecting is None:
-            self._connecting = spawn(self._connect(), f"connect to {self.host}:{self.port}", self._connect_failed)
+            self._connecting = spawn(self._connect(), f"connect to {self._address}", self._connect_failed)
         return reply
 
     async def _connect(self) -> None:
@@ -147,7 +148,7 @@ class Channel:
             self._connecting = None
             self._warn(f"refuses to authenticate this node: {error.message}")
             connection.close()
-            self._fail_unsent(KafkaError(errors.NETWORK_EXCEPTION, f"{self.host}:{self.port}: {error.message}"))
+            self._fail_unsent(KafkaError(errors.NETWORK_EXCEPTION, f"{self._address}: {error.message}"))
             return
         except (OSError, UnicodeError) as error:  # UnicodeError: the host is not a valid name
             if isinstance(error, ssl.SSLError):
@@ -170,9 +171,13 @@ class Channel:
             connection.is_ready = True
             self.ready(connection)
 
+    @property
+    def _address(self) -> str:
+        return address_text(self.host, self.port)
+
     def _connect_failed(self, error: Exception) -> None:
         self._connecting = None
-        self._fail_unsent(KafkaError(errors.NETWORK_EXCEPTION, f"{self.host}:{self.port}: {error}"))
+        self._fail_unsent(KafkaError(errors.NETWORK_EXCEPTION, f"{self._address}: {error}"))
 
     def _warn(self, refusal: str) -> None:
         if refusal != self._refusal:
@@ -183,7 +188,7 @@ class Channel:
         if self._connecting is not None:
             self._connecting.cancel()
             self._connecting = None
-            self._fail_unsent(KafkaError(errors.REQUEST_TIMED_OUT, f"{self.host}:{self.port} does not respond"))
+            self._fail_unsent(KafkaError(errors.REQUEST_TIMED_OUT, f"{self._address} does not respond"))
 
     def ready(self, connection: _Connection) -> None:
         """Send the queued requests, now that the connection is ready."""

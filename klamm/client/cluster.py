@@ -16,6 +16,7 @@ from klamm.kproto.messages.describe_cluster import DescribeClusterRequest, Descr
 from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, ReplicaState
 from klamm.kproto.uuids import uuid_text
 from klamm.system.addresses import address_text
+from klamm.system.humanize import noun_for
 
 SILENT_MS: Final = 10_000
 """The time without a fetch after which a voter is considered down. Running voters fetch twice a second."""
@@ -128,7 +129,7 @@ class ClusterState:
         if self.quorum.leader_id < 0:
             words.append("the quorum has no leader")
         if unavailable := [str(node.node_id) for node in self.unavailable]:
-            words.append(f"node{'s' if len(unavailable) > 1 else ''} {', '.join(unavailable)} unavailable")
+            words.append(f"{noun_for(len(unavailable), 'node')} {', '.join(unavailable)} unavailable")
         if self.offline:
             words.append(f"{len(self.offline)} partitions offline")
         if self.under_replicated:

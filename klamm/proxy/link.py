@@ -23,6 +23,7 @@ from klamm.proxy.lane import LANE_BYTES_MAX, Lane, QueueSlot
 from klamm.proxy.side import LANE, Side
 from klamm.proxy.versions import fallback_response, hide_unknown_versions
 from klamm.runtime.tasks import spawn
+from klamm.system.addresses import address_text
 
 if TYPE_CHECKING:
     from klamm.kproto.message_summary import TopicNames
@@ -112,8 +113,7 @@ class Link:
         try:
             await self._host.network.connect(lambda: self._server, *self.to)
         except OSError as error:
-            host, port = self.to
-            self.note(f"cannot connect to {host}:{port}: {error}")
+            self.note(f"cannot connect to {address_text(*self.to)}: {error}")
             self.end("server")
             return
         if self._is_ended:

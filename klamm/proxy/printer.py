@@ -13,6 +13,8 @@ from klamm.kproto.message_summary import TopicNames, errors_in, summarize, topic
 from klamm.kproto.schema import Message
 from klamm.proxy.exchange import Exchange, response_start
 from klamm.proxy.secrets import hide_secrets
+from klamm.system.addresses import address_text
+from klamm.system.humanize import size_text
 from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
@@ -42,13 +44,13 @@ class Printer:
     # -- as a watcher --
 
     def on_open(self, link: WatchedLink) -> None:
-        text = f"opened by {_address(link.client_address)} to {_address(link.to)}"
-        self._print(link.id, "open", text, client=_address(link.client_address), to=_address(link.to))
+        text = f"opened by {address_text(*link.client_address)} to {address_text(*link.to)}"
+        self._print(link.id, "open", text, client=address_text(*link.client_address), to=address_text(*link.to))
 
     def on_request(self, link: WatchedLink, exchange: Exchange) -> None:
         fields = self._head(exchange, exchange.size_bytes)
         message = self._decoded(exchange, is_response=False)
-        words = [_size(exchange.size_bytes), exchange.client_id or "-"]
+        words = [size_text(exchange.size_bytes), exchange.client_id or "-"]
         if message is not None:
             words += self._summary(message, exchange.version, fields)
         elif exchange.is_token:
@@ -70,7 +72,7 @@ class Printer:
         size = len(exchange.response_frame)
         fields = {**self._head(exchange, size), "took_ms": round(took_ms, 3)}
         message = self._decoded(exchange, is_response=True)
-        words = [_size(size), _duration(took_ms)]
+        words = [size_text(size), _duration(took_ms)]
         if message is not None and exchange.api is not None:
             if exchange.name == "Metadata":
                 self._names.learn(message)
@@ -90,7 +92,7 @@ class Printer:
         fields: dict[str, Any] = {"by": closed_by, "unanswered": [_title(exchange) for exchange in unanswered]}
         if link.is_raw:
             to_server, to_client = link.raw_bytes
-            text += f"; {_size(to_server)} to the server and {_size(to_client)} to the client not read"
+            text += f"; {size_text(to_server)} to the server and {size_text(to_client)} to the client not read"
             fields["unread_bytes"] = link.raw_bytes
         self._print(link.id, "close", text, **fields)
 
@@ -138,7 +140,7 @@ class Printer:
         if summary.topics:
             words.append(topics_text(summary.topics))
         if summary.records_bytes:
-            words.append(f"{_size(summary.records_bytes)} of records")
+            words.append(f"{size_text(summary.records_bytes)} of records")
         words += summary.details
         fields.update(topics=summary.topics, groups=summary.groups, records_bytes=summary.records_bytes)
         if self._is_full:
@@ -156,15 +158,6 @@ class Printer:
 
 def _title(exchange: Exchange) -> str:
     return exchange.name if exchange.is_token else f"{exchange.name} v{exchange.version} id {exchange.correlation_id}"
-
-
-def _address(address: tuple[str, int]) -> str:
-    host, port = address
-    return f"{host}:{port}"
-
-
-def _size(size_bytes: int) -> str:
-    return f"{size_bytes} B" if size_bytes < 10_000 else f"{size_bytes / 1024:.1f} KiB"
 
 
 def _duration(took_ms: float) -> str:

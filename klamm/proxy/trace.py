@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.kproto.errors import ProtocolError
 from klamm.proxy.exchange import Exchange, response_start
 from klamm.proxy.secrets import hide_secrets, may_have_secrets
+from klamm.system.addresses import address_text
 from klamm.system.nesting import parse_json
 from klamm.tuples import NamedTuple
 
@@ -78,8 +79,7 @@ class TraceWriter:
         self._line({"at_ms": at_ms, "connection": link.id, "event": kind, **fields})
 
     def on_open(self, link: WatchedLink) -> None:
-        host, port = link.to
-        self._event(link, OPEN, to=f"{host}:{port}")
+        self._event(link, OPEN, to=address_text(*link.to))
 
     def on_request(self, link: WatchedLink, exchange: Exchange) -> None:
         fields = self._frame(exchange, exchange.changed_frame or exchange.request_frame, is_response=False)

@@ -8,6 +8,7 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.record_tools.filter_syntax import ORDERS, has_value_form, is_number, quoted
+from klamm.system.humanize import noun_for
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -250,7 +251,7 @@ def _share(count: int, facts: TermFacts) -> str:
 
 
 def _records(count: int) -> str:
-    return "1 record" if count == 1 else f"{count:,} records"
+    return f"{count:,} {noun_for(count, 'record')}"
 
 
 def _short(text: str) -> str:

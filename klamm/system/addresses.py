@@ -50,8 +50,14 @@ def address_text(host: str, port: int | str) -> str:
 
 def split_address(text: str) -> tuple[str, int]:
     """Return the host and port of "host:9092" or "[::1]:9092". Raises ValueError if the port is not a number."""
+    host, port = address_parts(text)
+    return host, int(port)
+
+
+def address_parts(text: str) -> tuple[str, str]:
+    """Split an address like `split_address`, but leave the port unchecked. Without a colon, the host is empty."""
     host, _, port = text.rpartition(":")
-    return host.strip("[]"), int(port)
+    return host.strip("[]"), port
 
 
 def parse_address(text: str) -> Address | None:

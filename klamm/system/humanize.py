@@ -1,6 +1,8 @@
-"""Formats counts, sizes and durations for humans."""
+"""Formats counts, sizes, durations and tables for humans."""
 
 from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
 
 
 def counted(count: int, noun: str) -> str:
@@ -27,3 +29,17 @@ def duration_text(seconds: float) -> str:
     if seconds < 120:
         return f"{max(seconds, 1):.0f} s"
     return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.1f} h"
+
+
+def table_lines(rows: Iterable[Iterable[object]], widths_min: Sequence[int] = (), gap: str = "  ") -> list[str]:
+    """Format rows as lines with aligned columns.
+
+    Each column but the last grows to fit its cells. If `widths_min` is given, it has each column's minimum width, and
+    lines keep their trailing spaces, as in Kafka's tools.
+    """
+    cells = [list(map(str, row)) for row in rows]
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    if widths_min:
+        widths = [*map(max, widths[:-1], widths_min), widths_min[-1]]
+    lines = [gap.join(map(str.ljust, row, widths)) for row in cells]
+    return lines if widths_min else [line.rstrip() for line in lines]

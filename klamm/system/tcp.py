@@ -21,6 +21,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.system.addresses import address_text
 from klamm.system.calls import SYSTEM
 from klamm.system.shared_process import keep_from_forks
 
@@ -108,7 +109,7 @@ async def bind(
             str(host) or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )
     except socket.gaierror as error:
-        raise OSError(errno.EADDRNOTAVAIL, f"cannot listen on {host}:{port}: {error.strerror}") from None
+        raise OSError(errno.EADDRNOTAVAIL, f"cannot listen on {address_text(host, port)}: {error.strerror}") from None
     except UnicodeError:
         raise not_a_host(host) from None
     addresses: list[_Address] = list(dict.fromkeys((family, address) for family, _, _, _, address in resolved))
@@ -234,7 +235,7 @@ def cannot_listen(address: tuple[Any, ...], error: OSError) -> OSError:
     is_in_use = error.errno == errno.EADDRINUSE  # Windows' own message is three lines long
     reason = "address already in use" if is_in_use else (error.strerror or str(error)).lower()
     host, port, *_ = address
-    return OSError(error.errno, f"cannot listen on {host}:{port}: {reason}")
+    return OSError(error.errno, f"cannot listen on {address_text(host, port)}: {reason}")
 
 
 class TcpListening:

@@ -20,6 +20,7 @@ from klamm.client.topics import create_topic, delete_topics, list_topics
 from klamm.kproto import errors
 from klamm.server.config.listener_settings import jaas_config
 from klamm.system.addresses import real_address
+from klamm.system.humanize import table_lines
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.shell.arguments import option_list
 from klamm.tuples import NamedTuple
@@ -208,6 +209,4 @@ def _change_topics(client: Client, call: Call) -> int:
 
 
 def _print_table(*rows: Sequence[object]) -> None:
-    widths = [max(len(str(cell)) for cell in column) for column in zip(*rows, strict=True)]
-    for row in rows:
-        print("  ".join(str(cell).ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip())
+    print(*table_lines(rows), sep="\n")

@@ -13,6 +13,7 @@ from typing import Final
 
 from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENERS
 from klamm.server.config.values import split_list
+from klamm.system.humanize import noun_for
 from klamm.testcontainers.container import Container
 from klamm.testcontainers.creation import wanted_ports
 from klamm.testcontainers.images import IMAGES
@@ -50,7 +51,7 @@ def warnings_about(container: Container) -> Iterator[str]:
         )
     names = list(dict.fromkeys(hosts))
     yield (
-        f"the broker advertises only the {'name' if len(names) == 1 else 'names'} {' and '.join(names)}, "
+        f"the broker advertises only the {noun_for(len(names), 'name')} {' and '.join(names)}, "
         f"which programs on this machine cannot use without an entry in the hosts file. {advice}"
     )
 

@@ -240,7 +240,7 @@ async def test_sasl_tokens_without_a_header_pass_and_are_not_shown(between: Betw
     assert (await asked(streams, handshake, token, heartbeat))[1] == b""
     assert server.seen == [handshake, token, heartbeat]
     shown = "".join(between.shown)
-    assert "> SaslToken  13 B  -  a SASL token, hidden" in shown
+    assert "> SaslToken  13 bytes  -  a SASL token, hidden" in shown
     assert "> ListGroups v0 id 2" in shown
     assert "secret" not in shown
 

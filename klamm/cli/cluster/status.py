@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.cli.connecting import access_of, add_server_argument, open_client, parse_bootstrap, report, seconds
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.system.humanize import noun_for
 from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
@@ -215,7 +216,7 @@ def _summary(state: ClusterState) -> str:
     unavailable = [str(node.node_id) for node in state.unavailable]
     words = [f"{len(state.partitions)} partitions: {_bad(under)} under-replicated, {_bad(offline)} offline"]
     if unavailable:
-        words.append(f"[red]node{'s' if len(unavailable) > 1 else ''} {', '.join(unavailable)} unavailable[/]")
+        words.append(f"[red]{noun_for(len(unavailable), 'node')} {', '.join(unavailable)} unavailable[/]")
     return "; ".join(words) + ("; [green]healthy[/]" if state.is_healthy else "")
 
 

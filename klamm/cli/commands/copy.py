@@ -12,7 +12,6 @@ from klamm.cli.commands.parts import (
     POSITIONS,
     add_command,
     add_registry_argument,
-    amount,
     count,
     now_ms,
     partition_numbers,
@@ -35,6 +34,7 @@ from klamm.record_tools.deserializers import Decoders, ShownRecord
 from klamm.record_tools.number_sets import NumberSet, parse_offsets
 from klamm.runtime.steps import run_to_completion
 from klamm.system.command_lines import join_command
+from klamm.system.humanize import counted
 
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
@@ -156,7 +156,7 @@ def _print_examples(copy: Copy, decoders: Decoders) -> None:
 
 def _print_result(plan: CopyPlan, result: CopyResult) -> None:
     verb = "would be sent" if result["dry_run"] else "sent"
-    print(f"{plan.target}: {amount(result['records'], 'record')} {verb}, with the partitioner {result['partitioner']}")
+    print(f"{plan.target}: {counted(result['records'], 'record')} {verb}, with the partitioner {result['partitioner']}")
     if result["error"] is None or result["dry_run"]:
         return
     if result["unconfirmed"]:

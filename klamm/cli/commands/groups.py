@@ -10,7 +10,6 @@ from klamm.cli.commands.parts import (
     DRY_RUN,
     POSITIONS,
     Row,
-    amount,
     changing_partitions,
     for_each,
     not_empty,
@@ -30,6 +29,7 @@ from klamm.client.routing import partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
+from klamm.system.humanize import counted
 from klamm.system.plain_text import plain
 
 _EXAMPLES = """\
@@ -94,7 +94,7 @@ def _describe(client: Client, args: argparse.Namespace) -> int:
         show(args, rows)
         return status
     for row in rows:
-        members = amount(len(row["members"]), "member")
+        members = counted(len(row["members"]), "member")
         print(plain(f"{row['group']}: {row['type']} group, {row['state']}, {members}, {_lag_text(row)}"))
         print_table([member | {"partitions": len(member["partitions"])} for member in row["members"]], "  ")
         print_table(row["partitions"], "  ")
@@ -105,7 +105,7 @@ def _lag_text(description: Row) -> str:
     lag, unknown_count = description["lag"], description["unknown_lags"]
     if not unknown_count:
         return f"lag {lag}"
-    unknown = f"unknown in {amount(unknown_count, 'partition')}"
+    unknown = f"unknown in {counted(unknown_count, 'partition')}"
     return f"lag {unknown}" if lag is None else f"lag {lag}, and {unknown}"
 
 

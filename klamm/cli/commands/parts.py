@@ -18,6 +18,7 @@ from klamm.client.operation import Denied
 from klamm.client.positions import parse_time
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.system.humanize import table_lines
 from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
@@ -199,16 +200,11 @@ def print_table(rows: Sequence[Mapping[str, Any]], indent: str = "") -> None:
     if not rows:
         return
     lines = [[key.replace("_", " ") for key in rows[0]], *([_cell(value) for value in row.values()] for row in rows)]
-    widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    for line in lines:
-        print(indent + "  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip())
+    for line in table_lines(lines):
+        print(indent + line)
 
 
 def _cell(value: Any) -> str:
     if isinstance(value, list):
         return ",".join(map(_cell, value))
     return "-" if value is None or value == "" else plain(str(value))
-
-
-def amount(number: int, noun: str) -> str:
-    return f"{number} {noun}{'s'[: number != 1]}"

@@ -18,7 +18,6 @@ from klamm.cli.commands.parts import (
     EXIT_STATUS,
     add_command,
     add_registry_argument,
-    amount,
     not_empty,
     partition_numbers,
     registry_url,
@@ -42,6 +41,7 @@ from klamm.record_tools.write_check.facts import WritePlan
 from klamm.schemas.exported_records import from_export, read_record_line
 from klamm.schemas.record_json import PARTS, from_object
 from klamm.system.command_lines import join_command
+from klamm.system.humanize import counted, noun_for
 from klamm.system.text_files import as_utf8
 
 if TYPE_CHECKING:
@@ -178,7 +178,7 @@ def _produce(client: Client, args: argparse.Namespace) -> int:
         parse = _parser(args, _reader(args, schemas), count, warnings, noun)
         sender = LineProducer(client, producer, parse, args.lines, noun)
         status = run_reporting(lambda: _send_input(sender, warnings, schemas, args.documents))
-    summary = f"{amount(sender.count, 'record')} produced"
+    summary = f"{counted(sender.count, 'record')} produced"
     if status:
         if sender.has_sent or sender.signals.status:
             report(summary)
@@ -220,7 +220,7 @@ def _send_input(sender: LineProducer, warnings: InputWarnings, schemas: SchemaIn
 def _report_rest(sender: LineProducer, args: argparse.Namespace, partitioner: str) -> None:
     """Say which lines are in doubt after a stop, and how to send those that are not known to be stored."""
     if sender.in_doubt:
-        noun = sender.noun if len(sender.in_doubt) == 1 else f"{sender.noun}s"
+        noun = noun_for(len(sender.in_doubt), sender.noun)
         report(f"more may have been stored without a confirmation: {noun} {NumberSet.of(sender.in_doubt)}")
     options = ["--lines", str(sender.remaining)]
     if args.partitioner == AUTO:  # the topic has other records now, so auto could choose differently

@@ -17,7 +17,6 @@ from klamm.cli.commands.parts import (
     Row,
     add_command,
     add_include_argument,
-    amount,
     count,
     not_empty,
     registry_url,
@@ -30,6 +29,7 @@ from klamm.cli.connecting import DEFAULT_SERVER, SERVER_VARIABLE, report, run_re
 from klamm.schemas.files.registering import subject_path, without_schema_text
 from klamm.schemas.lookup import NoSchemaError
 from klamm.schemas.record_json import SCHEMA_TYPES
+from klamm.system.humanize import counted
 from klamm.system.plain_text import plain
 
 _EPILOG: Final = """\
@@ -227,7 +227,7 @@ def _delete(registry: RegistryClient, args: argparse.Namespace) -> int:
     versions = deleted if isinstance(deleted, list) else [deleted]
     row = {"subject": args.subject, "versions": versions, "permanent": args.permanent}
     how = "deleted permanently" if args.permanent else "deleted; records can still be decoded"
-    _print(args, row, [f"{args.subject} at {registry.address}: {amount(len(versions), 'version')} {how}"])
+    _print(args, row, [f"{args.subject} at {registry.address}: {counted(len(versions), 'version')} {how}"])
     return 0
 
 

@@ -8,7 +8,6 @@ from klamm.cli.commands.parts import (
     DRY_RUN,
     POSITIONS,
     Row,
-    amount,
     changing_partitions,
     count,
     for_each,
@@ -30,6 +29,7 @@ from klamm.client.positions import locate_in_log
 from klamm.client.routing import find_topic, partitions_of
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.system.humanize import counted
 from klamm.system.plain_text import plain
 
 _REPLICAS_MAX = 32767
@@ -163,7 +163,7 @@ def _alter_config(client: Client, args: argparse.Namespace) -> int:
     rows, status = for_each(args.topics, alter)
     # The broker does not say whether a setting had another value before, so the line does not say "changed".
     accepted_count = len(changes) - len(with_values)
-    outcome = f"{amount(accepted_count, 'setting')} accepted" if accepted_count else "nothing has changed"
+    outcome = f"{counted(accepted_count, 'setting')} accepted" if accepted_count else "nothing has changed"
     show(args, rows, f"{{name}}: {outcome}")
     return status
 
@@ -235,7 +235,7 @@ def _delete(client: Client, args: argparse.Namespace) -> int:
 
 
 def _size(topic: topics.Topic) -> str:
-    return f"{amount(len(topic.partitions), 'partition')}, {amount(topic.replication_factor, 'replica')}"
+    return f"{counted(len(topic.partitions), 'partition')}, {counted(topic.replication_factor, 'replica')}"
 
 
 def _row(topic: topics.Topic) -> Row:

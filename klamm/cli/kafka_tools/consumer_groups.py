@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from klamm.cli.kafka_tools.group_offsets import SCENARIOS, delete_offsets, reset_offsets
+from klamm.cli.kafka_tools.group_offsets import SCENARIOS, delete_offsets, print_table, reset_offsets
 from klamm.cli.kafka_tools.options import CONNECTION_OPTIONS, ToolError, ToolParser, connect, is_given
 from klamm.client.blocking import Client, ConnectionFailed
 from klamm.client.groups import (
@@ -22,6 +22,7 @@ from klamm.client.groups import (
 )
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.system.humanize import table_lines
 
 OPTIONS: Final = {
     **CONNECTION_OPTIONS,
@@ -181,10 +182,9 @@ def _print_members(group: Group) -> None:
     rows += [
         (group.group_id, one.member_id, one.host, one.client_id, str(len(one.partitions))) for one in group.members
     ]
-    widths = [max(15, *(len(row[column]) for row in rows)) for column in range(4)]
     print()
-    for row in rows:
-        print(" ".join(cell.ljust(width) for cell, width in zip(row, [*widths, 15], strict=True)), end=" \n")
+    for line in table_lines(rows, [15] * 5, " "):
+        print(line, end=" \n")
 
 
 def _print_offsets(client: Client, group: Group) -> None:
@@ -197,12 +197,8 @@ def _print_offsets(client: Client, group: Group) -> None:
         numbers = ["-" if value is None else str(value) for value in (index, offset, one.end, one.lag)]
         owner = ("-", "-", "-") if member is None else (member.member_id, member.host, member.client_id)
         rows.append((group.group_id, topic, *numbers, *owner))
-    least = (15, 15, 10, 15, 15, 15, 15, 15, 0)
-    widths = [max(least[column], *(len(row[column]) for row in rows)) for column in range(8)]
     if len(rows) > 1:
-        print()
-        for row in rows:
-            print(" ".join(cell.ljust(width) for cell, width in zip(row, [*widths, 0], strict=True)))
+        print_table(rows, (15, 15, 10, 15, 15, 15, 15, 15, 0))
 
 
 def _listed(client: Client) -> list[ListedGroup]:

@@ -21,6 +21,7 @@ from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.system.durations import parse_java_duration_ms
+from klamm.system.humanize import table_lines
 from klamm.system.text_files import AS_LATIN_1, read_text
 
 SCENARIOS: Final = {
@@ -196,9 +197,5 @@ def _named(client: Client, text: str) -> list[TopicPartition]:
 
 
 def print_table(rows: Sequence[Iterable[object]], least: Sequence[int]) -> None:
-    """Print a table. `least` has the minimum width of each column. All columns but the last grow to fit their cells."""
-    cells = [list(map(str, row)) for row in rows]
-    widths = [max(width, *(len(row[column]) for row in cells)) for column, width in enumerate(least[:-1])]
-    print()
-    for row in cells:
-        print(" ".join(cell.ljust(width) for cell, width in zip(row, [*widths, least[-1]], strict=True)))
+    """Print an empty line and a table. `least` has the minimum width of each column."""
+    print("", *table_lines(rows, least, " "), sep="\n")

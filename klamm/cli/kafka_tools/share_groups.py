@@ -25,6 +25,7 @@ from klamm.client.routing import by_topic
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.request import TopicPartition
+from klamm.system.humanize import table_lines
 
 _SCENARIOS: Final = {name: text for name, text in SCENARIOS.items() if name not in ("shift-by", "by-duration")}
 OPTIONS: Final = {
@@ -145,9 +146,7 @@ def _list(client: Client, args: argparse.Namespace) -> None:
     if args.state is None:
         print("".join(f"{group_id}\n" for group_id, _ in rows), end="")
         return
-    width = max([15, *(len(group_id) for group_id, _ in rows)])
-    for group_id, state in [("GROUP", "STATE"), *rows]:
-        print(f"{group_id:<{width}} {state}")
+    print(*table_lines([("GROUP", "STATE"), *rows], (15, 0), " "), sep="\n")
 
 
 def _describe(client: Client, args: argparse.Namespace) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
+from klamm.system.humanize import counted
 from klamm.system.paths import absolute, link_ends
 from klamm.system.plain_text import plain
 
@@ -178,8 +179,7 @@ def _result(actions: Actions, findings_left: int) -> str:
     elif actions.left:
         problems.append("not everything is repaired")
     if actions.lost_outcomes:
-        count = actions.lost_outcomes
-        problems.append(f"the outcome of {count} transaction{'s' if count > 1 else ''} is lost")
+        problems.append(f"the outcome of {counted(actions.lost_outcomes, 'transaction')} is lost")
     return "; ".join(problems) or "everything is repaired"
 
 

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from klamm.system.humanize import counted
 from klamm.system.paths import absolute, link_ends
 from klamm.system.plain_text import plain
 
@@ -85,10 +86,8 @@ def run(args: argparse.Namespace) -> int:
     if args.json:
         print(json.dumps({"fact": "summary", "partitions": partitions, "bytes": total, **counts}))
     else:
-        totals = ", ".join(f"{count} {name}{'s' if count != 1 else ''}" for name, count in counts.items())
-        print(
-            f"{partitions} partition{'s' if partitions != 1 else ''}, {total} bytes: {totals.replace('info', 'note')}"
-        )
+        totals = ", ".join(counted(count, name) for name, count in counts.items())
+        print(f"{counted(partitions, 'partition')}, {total} bytes: {totals.replace('info', 'note')}")
     return 1 if counts["error"] or counts["warning"] else 0
 
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from klamm.kproto.request import LOCALHOST, LOOPBACK
 from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES, LISTENERS
-from klamm.system.addresses import PORT_MAX, address_text, parse_address
+from klamm.system.addresses import PORT_MAX, address_parts, address_text, parse_address
 from klamm.tuples import NamedTuple
 
 OLD_ADVERTISED: Final = ("advertised.host.name", "advertised.port")
@@ -98,8 +98,7 @@ def _entries(text: str) -> list[_Entry | None]:
     if text.strip():
         for part in text.split(","):
             name, scheme, address = part.strip().partition("://")
-            host, colon, port = address.rpartition(":")
-            entries.append(_Entry(name, host.strip("[]"), port) if scheme and colon else None)
+            entries.append(_Entry(name, *address_parts(address)) if scheme and ":" in address else None)
     return entries
 
 

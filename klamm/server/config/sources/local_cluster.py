@@ -70,7 +70,7 @@ class LocalNode(NamedTuple):
     @property
     def quorum_address(self) -> str:
         """The address at which other nodes reach this controller."""
-        return f"{self.controller_host}:{self.controller_port}"
+        return address_text(self.controller_host, self.controller_port)
 
 
 def node_ids(brokers: int, controllers: int = 0, first: int = 1) -> list[tuple[int, bool, bool]]:
