@@ -1,7 +1,7 @@
 """The data directory of a cluster on one machine.
 
-It has the directories `node-1`, `node-2`, and so on. Each has a `server.properties` and the log directory `data`. In
-directories from older versions of `Cluster`, `node-1` is itself the log directory.
+It has the directories `node-1`, `node-2`, and so on. Each has a `server.properties` and the log directory `data`. A
+stored cluster may also have the flat layout, in which `node-1` is itself the log directory.
 
 The first startup formats all nodes with one cluster id, and makes the controllers the voters of the quorum. Dynamic
 voters (KIP-853) are stored in the metadata log with their ports and directory ids. Static voters are only a setting, so

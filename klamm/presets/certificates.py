@@ -3,7 +3,7 @@
 Clients keep copies of the CA's certificate and of their own. So klamm stores the CA's key, and issues only the
 certificates that are missing, expired or lack a host name. A new CA is the last resort, and comes with a warning.
 
-Earlier releases did not always store the key. Such a CA stays for as long as its certificates are usable.
+A stored folder may lack the CA's key. Such a CA stays for as long as its certificates are usable.
 """
 
 from __future__ import annotations

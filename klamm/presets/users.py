@@ -48,7 +48,7 @@ async def create_users(broker: Broker, directory: str | None) -> None:
     if marker is not None and disk.exists(marker) and disk.read(marker) == content:
         return
     stored = broker.metadata.image.scram_credentials
-    # Earlier releases wrote no marker, so also check whether any of the users exists.
+    # A stored cluster may have the users without the marker, so also check whether any of the users exists.
     if not any(_has_password(stored.get((_MECHANISM, name)), password) for name, password in USERS.items()):
         await broker.controller.send(scram_credentials(broker.entropy, {name for _, name in stored})).future()
     if marker is not None:

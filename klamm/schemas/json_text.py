@@ -75,9 +75,9 @@ def json_string(text: str) -> str:
 
 
 def miscased(text: str) -> str:
-    r"""Return a JSON text with the wrong escapes that earlier klamm releases stored.
+    r"""Return a JSON text with the wrong escapes of the former text format (see `ParsedSchema.former_text`).
 
-    Those releases mistook the text after an escaped backslash for an escape, and so changed `\\u001f` to `\\u001F`.
+    That format treats the text after an escaped backslash as an escape, and so changes `\\u001f` to `\\u001F`.
     """
     return _CONTROL.sub(_with_upper_case_digits, text)
 

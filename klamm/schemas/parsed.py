@@ -61,10 +61,10 @@ class ParsedSchema(Protocol):
         ...
 
     def former_text(self, *, is_normal: bool) -> str:
-        """Return the text that klamm 0.1 would have stored for this schema.
+        """Return this schema in the former text format, in order to find it among the stored schemas.
 
-        This text can differ from the text that Confluent's registry stores. It is used to find schemas that klamm 0.1
-        has stored.
+        A record in `_schemas` without the header `klamm.text` may have that format. It can differ from the text that
+        Confluent's registry stores, for example in the order of imports and in the case of escapes.
         """
         ...
 

@@ -47,7 +47,7 @@ _CONFLUENT_LOCAL: Final = {
 """The default variables of the image confluent-local."""
 _BEFORE_KAFKA_4: Final = re.compile(r"confluentinc/[\w-]+:[3-7]\.|/kafka(-native)?:[0-3]\b|wurstmeister/")
 TIMESTAMPS_BEFORE_KAFKA_4: Final = {"log.message.timestamp.after.max.ms": str(2**63 - 1)}
-"""Kafka 4 refuses a timestamp that is more than an hour ahead. Earlier releases and Redpanda accept it."""
+"""Kafka 4 refuses a timestamp that is more than an hour ahead. Kafka 3 and Redpanda accept it."""
 _OWN_IMAGE: Final = re.compile(r"(^|/)klamm($|[:@])")
 _NOT_SETTINGS: Final = ("KAFKA_OPTS", "KAFKA_CLUSTER_ID")
 """Variables that reach Kafka without passing through a settings file."""
@@ -196,7 +196,7 @@ def _unused_variables(
 
 
 def _was_formatted_by_variables(container: Container, given: Mapping[str, str], in_file: Mapping[str, str]) -> bool:
-    """Return whether the data has the variables' node id and not the file's. In klamm 0.3, variables always won."""
+    """Return whether the data has the variables' node id and not the file's, so that it needs their settings."""
     files = container.files
     in_variables = image.read_settings(None, given)
     node_id = node_id_in(in_variables)
@@ -213,7 +213,7 @@ def node_id_in(settings: Mapping[str, str]) -> str:
 
 
 def _protects_data(files: Files, variable: Variable) -> bool:
-    """Return whether records that klamm 0.3 has stored could be lost if a variable no longer applied."""
+    """Return whether records that a volume holds under a variable's setting could be lost without that variable."""
     if variable.name.startswith(("log.retention.", "log.cleanup.", "log.cleaner.", "offsets.retention.")):
         return True
     if variable.name not in ("log.dirs", "log.dir", "metadata.log.dir"):

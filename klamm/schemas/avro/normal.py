@@ -57,7 +57,7 @@ def keeps_default(schema: AvroSchema, value: Any) -> bool:
 def normal_default(schema: AvroSchema, value: Any, former: Defaults | None = None) -> Any:
     """Convert the numbers in a default value to the field's type. For example, 1 becomes 1.0 for a double.
 
-    If `former` is given, this converts as earlier klamm releases did (see `ParsedSchema.former_text`): a union uses the
+    If `former` is given, this converts for the former text format (see `ParsedSchema.former_text`): a union uses the
     branch that matches the value, and floats keep their digits.
     """
     if former is None:

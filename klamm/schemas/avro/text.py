@@ -14,7 +14,7 @@ Form: TypeAlias = Literal["plain", "sorted", "normal", "former normal"]
 """The form in which a schema is printed.
 
 `plain` keeps the order of the custom properties, and `sorted` sorts them. `normal` is the normalized form. `former
-normal` is the normalized form of earlier klamm releases (see `ParsedSchema.former_text`).
+normal` is the normalized form in the former text format (see `ParsedSchema.former_text`).
 """
 
 

@@ -34,7 +34,7 @@ from klamm.schemas.protobuf.tree import (
 def read_descriptor(text: str, *, is_former: bool = False) -> File:
     """Parse a base64-encoded descriptor. Raises InvalidSchemaError.
 
-    If `is_former` is set, it is read as earlier klamm releases read it (see `ParsedSchema.former_text`).
+    If `is_former` is set, it is read for the former text format (see `ParsedSchema.former_text`).
     """
     try:
         data = base64.b64decode(re.sub(r"\s", "", text), altchars=b"-_" if "-" in text or "_" in text else None)

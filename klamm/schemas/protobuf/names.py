@@ -81,7 +81,7 @@ class TypeResolver:
             if resolved is not None:
                 return resolved
         if not is_exact and name.startswith(f".{scope}.") and name[1:].startswith(tuple(PATHS)):
-            # In built-in packages, earlier klamm releases normalized a name by simply prefixing the scope.
+            # In the former text format, a normalized name in a built-in package simply has the scope as its prefix.
             return self.find(name[len(scope) + 2 :], scope, is_exact=True)
         return None
 

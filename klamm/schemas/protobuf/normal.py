@@ -47,7 +47,7 @@ def normal(names: TypeResolver, *, is_former: bool = False) -> File:
     """Return the normalized file: fields are sorted by number, options are sorted by name, and type names are fully
     qualified.
 
-    If `is_former` is set, this normalizes as earlier klamm releases did (see `ParsedSchema.former_text`).
+    If `is_former` is set, this normalizes for the former text format (see `ParsedSchema.former_text`).
     """
     return (_FormerForm(names) if is_former else _Form(names)).file(names.file)
 
@@ -193,13 +193,13 @@ class _Form:
 
 
 class _FormerForm(_Form):
-    """The normalization of earlier klamm releases, which sorts less and leaves maps and option values unchanged."""
+    """The former text format's normalization, which sorts less and leaves maps and option values unchanged."""
 
     def _imports(self, file: File) -> list[Import]:
         return sorted(file.imports, key=lambda item: (item.kind != "public", item.path))
 
     def _type(self, name: str, scope: str) -> str:
-        """Qualify a type name. Earlier releases treated any name in a built-in package as a known type."""
+        """Qualify a type name. Any name in a built-in package counts as a known type."""
         full_name = name[1:] if name.startswith(".") else joined(scope, name)
         if name not in SCALARS and name not in ("map", "") and full_name.startswith(tuple(PATHS)):
             return f".{full_name}"

@@ -39,8 +39,8 @@ source.
 def proto_text(file: File, *, is_normal: bool = False, is_former: bool = False) -> str:
     """Print a .proto file.
 
-    `is_normal` means that the options are already sorted. If `is_former` is set, this prints the text that earlier
-    klamm releases stored (see `ParsedSchema.former_text`).
+    `is_normal` means that the options are already sorted. If `is_former` is set, this prints the former text
+    format (see `ParsedSchema.former_text`).
     """
     return _Printer(is_normal and not is_former, is_former).file(file)
 

@@ -397,11 +397,10 @@ class _ConfigLoader:
             self.warnings = [each for each in self.warnings if not each.startswith(applied)]
 
     def keep_split_directories(self, exists: Callable[[str], bool]) -> None:
-        """Keep using the log directories that an earlier klamm version created by splitting a path at its commas.
+        """Keep using log directories that are stored at the comma-separated parts of a single path.
 
-        For example, earlier versions treated the path `/data/a,b` as the list of `/data/a` and `b`. If all parts of the
-        split path are formatted directories and the intended path is not, the parts replace the setting and a warning
-        is added.
+        For example, the data for the path `/data/a,b` may be in `/data/a` and `b`. If all parts of the split path are
+        formatted directories and the intended path is not, the parts replace the setting and a warning is added.
         """
         name = "log.dirs" if "log.dirs" in self.settings else "log.dir"
         if name not in self._given_paths:
