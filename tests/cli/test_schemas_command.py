@@ -87,8 +87,10 @@ def test_shared_imports_are_read_once(monkeypatch):
     names = [f"m{index}.proto" for index in range(12)]
     for index, name in enumerate(names):
         write_proto(name, *names[max(index - 2, 0) : index])
-    read, original = [], schema_text.read_limited
-    monkeypatch.setattr(schema_text, "read_limited", lambda path, most: read.append(path) or original(path, most))
+    read, original = [], schema_text.read_text
+    monkeypatch.setattr(
+        schema_text, "read_text", lambda path, *more, **named: read.append(path) or original(path, *more, **named)
+    )
     command = "produce t -r auto -K | --key-schema m10.proto --value-schema m11.proto -I ."
     assert klamm(*command.split(), stdin="{}|{}").status == 0
     assert sorted(read) == sorted(names)
