@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Generator
-from functools import partial, update_wrapper, wraps
+from functools import partial, wraps
 from typing import Any, Final
 
 from klamm.control.declarations import CONTROLS
@@ -24,22 +24,7 @@ class AsyncControls:
     def __init__(self, cluster: Any) -> None:
         for name in METHODS:
             setattr(self, name, _as_coroutine(getattr(cluster, name)))
-        self.fault = _AddFault(self.fault)
-
-
-class _AddFault:
-    """Implements `aio.fault`.
-
-    Calling it returns a `PendingFault`, but to `inspect` and `mock` it looks like a coroutine function.
-    """
-
-    def __init__(self, add_rule: Any) -> None:
-        update_wrapper(self, add_rule)
-        self._add_rule = add_rule
-        self.__code__, self.__defaults__, self.__kwdefaults__ = add_rule.__code__, None, None
-
-    def __call__(self, *positional: Any, **named: Any) -> PendingFault:
-        return PendingFault(self._add_rule(*positional, **named))
+        self.fault = _as_pending_fault(self.fault)
 
 
 class PendingFault(Coroutine[Any, Any, Fault]):
@@ -47,12 +32,6 @@ class PendingFault(Coroutine[Any, Any, Fault]):
 
     def __init__(self, adding: Coroutine[Any, Any, Fault]) -> None:
         self._adding = adding
-
-    def __getattribute__(self, name: str) -> Any:
-        """Make `inspect.iscoroutine` and `inspect.getcoroutinestate` work, as for the results of the other methods."""
-        if name == "__class__" or name.startswith("cr_"):
-            return getattr(self._adding, name)
-        return object.__getattribute__(self, name)
 
     def __await__(self) -> Generator[Any, None, Fault]:
         return self._adding.__await__()
@@ -73,6 +52,14 @@ class PendingFault(Coroutine[Any, Any, Fault]):
     async def __aexit__(self, *error: Any) -> None:
         __tracebackhide__ = True
         await self._fault.__aexit__(*error)
+
+
+def _as_pending_fault(add_rule: Callable[..., Coroutine[Any, Any, Fault]]) -> Callable[..., PendingFault]:
+    @wraps(add_rule)
+    def call(*positional: Any, **named: Any) -> PendingFault:
+        return PendingFault(add_rule(*positional, **named))
+
+    return call
 
 
 def _as_coroutine(function: Callable[..., Any]) -> Callable[..., Coroutine[Any, Any, Any]]:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, MappingView
 from functools import partial
 from operator import index
 from types import MappingProxyType, TracebackType
-from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
 from weakref import WeakKeyDictionary
 
 from klamm import testing
@@ -45,8 +45,6 @@ if TYPE_CHECKING:
     from klamm.testing.cluster_process import ClusterProcess
     from klamm.testing.rule_checks import RuleChecks
 
-R = TypeVar("R")
-
 TIMEOUT_S: Final = 30.0
 """The default timeout of `create_topic`, and of the requests that `Cluster` itself sends."""
 _SETTLE_PARTITION_S: Final = 0.05
@@ -65,26 +63,6 @@ _SHARED_DESCRIPTORS_MIN: Final = 1024
 
 With a lower limit, the cluster runs in a child process, so that it cannot use up the test's file descriptors.
 """
-
-
-class overridable(Generic[R]):
-    """A decorator like `property`, except that an instance can override the value by setting an attribute of that name.
-
-    This is needed because users' subclasses and fixtures set attributes such as `engine` and `registry_url` for their
-    own purposes.
-    """
-
-    def __init__(self, getter: Callable[[Any], R]) -> None:
-        self._getter, self.__doc__ = getter, getter.__doc__
-
-    @overload
-    def __get__(self, instance: None, owner: type | None = None) -> Self: ...
-
-    @overload
-    def __get__(self, instance: object, owner: type | None = None) -> R: ...
-
-    def __get__(self, instance: object, owner: type | None = None) -> R | Self:
-        return self if instance is None else self._getter(instance)
 
 
 class InvalidArgumentError(ClusterError, ValueError):
@@ -112,17 +90,17 @@ class ClusterNode:
     def _node(self) -> NodeStatus:
         return self._host.nodes()[self.node_id]
 
-    @overridable
+    @property
     def bootstrap_servers(self) -> str:
         """The address of this node: "host:port"."""
         return self._node.serving.address
 
-    @overridable
+    @property
     def urls(self) -> Mapping[str, str]:
         """The URLs of the node's HTTP services, by name: "registry", "rest", "metrics" and "console"."""
         return self._node.serving.urls
 
-    @overridable
+    @property
     def pid(self) -> int:
         """The id of the process that runs the node."""
         if not self._node.serving.pid:
@@ -355,14 +333,14 @@ class Cluster(Controls["testing.Fault"]):
             raise ClusterError("the cluster is not running: use it in a `with` block, or call start() first")
         return self._host
 
-    @overridable
+    @property
     def aio(self) -> AsyncControls:
         """The controls as coroutines, so that an async test's clients keep running: `await cluster.aio.wait(...)`."""
         from klamm.testing.aio import AsyncControls
 
         return AsyncControls(self)
 
-    @overridable
+    @property
     def engine(self) -> str:
         """What runs the cluster: "klamm" or "kafka"."""
         return "klamm" if self._kafka is None else "kafka"
@@ -382,7 +360,7 @@ class Cluster(Controls["testing.Fault"]):
         """The value for a client's `bootstrap.servers`: the "host:port" of each broker, separated by commas."""
         return ",".join(node.bootstrap_servers for node in self._brokers)
 
-    @overridable
+    @property
     def registry_url(self) -> str:
         """The URL of the Schema Registry on the first running broker.
 
@@ -390,12 +368,12 @@ class Cluster(Controls["testing.Fault"]):
         """
         return self._url("registry")
 
-    @overridable
+    @property
     def rest_url(self) -> str:
         """The URL of the REST API on the first running broker. Raises ClusterError unless `rest` was enabled."""
         return self._url("rest")
 
-    @overridable
+    @property
     def metrics_url(self) -> str:
         """The URL of the first running broker's Prometheus metrics.
 
@@ -403,12 +381,12 @@ class Cluster(Controls["testing.Fault"]):
         """
         return self._url("metrics")
 
-    @overridable
+    @property
     def console_url(self) -> str:
         """The URL of the web console on the first running broker. Raises ClusterError unless `console` was enabled."""
         return self._url("console")
 
-    @overridable
+    @property
     def control_url(self) -> str:
         """The URL of the control port, for other processes. Raises ClusterError unless `control` was enabled."""
         if not (url := self._running().control_url):
@@ -424,7 +402,7 @@ class Cluster(Controls["testing.Fault"]):
             raise ClusterError(f"the service {service} is off: use Cluster({service}=True)")
         return urls[service]
 
-    @overridable
+    @property
     def client_config(self) -> dict[str, Any]:
         """The librdkafka settings of a super user client, as in `confluent_kafka.Producer(cluster.client_config)`."""
         if (preset := self._running().preset) is None:
@@ -433,14 +411,14 @@ class Cluster(Controls["testing.Fault"]):
 
         return confluent_kafka(preset, self.bootstrap_servers)
 
-    @overridable
+    @property
     def kafka_python_config(self) -> dict[str, Any]:
         """The arguments of a kafka-python super user client, as in `KafkaProducer(**cluster.kafka_python_config)`."""
         from klamm.testing.client_settings import kafka_python
 
         return self._python_config(kafka_python)
 
-    @overridable
+    @property
     def aiokafka_config(self) -> dict[str, Any]:
         """The arguments of an aiokafka super user client, as in `AIOKafkaProducer(**cluster.aiokafka_config)`."""
         from klamm.testing.client_settings import aiokafka
@@ -451,7 +429,7 @@ class Cluster(Controls["testing.Fault"]):
         preset = self._running().preset
         return {"bootstrap_servers": self.bootstrap_servers} | ({} if preset is None else security(preset))
 
-    @overridable
+    @property
     def client_properties(self) -> str:
         """The content of a properties file for a super user client, for Java clients and Kafka's tools."""
         if (preset := self._running().preset) is None:
@@ -938,12 +916,6 @@ def _before_fork() -> None:
 
 if sys.platform != "win32":
     os.register_at_fork(before=_before_fork)
-
-
-def __getattr__(name: str) -> object:
-    if name == "Fault":  # earlier releases have exported it here
-        return testing.Fault
-    raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
 
 def _is_wait(name: str, arguments: Mapping[str, Any]) -> bool:

@@ -70,7 +70,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     text = "run klamm's clusters in a child process, unless they have the argument `process`"
     parser.getgroup("klamm").addoption("--klamm-process", action="store_true", help=text)
     parser.addini("klamm_process", text, type="bool", default=False)
-    text = "what reset() keeps by default: some of users, acls, quotas and settings, or all, as in klamm 0.1"
+    text = "what reset() keeps by default: some of users, acls, quotas and settings, or all"
     parser.getgroup("klamm").addoption("--klamm-reset-keep", metavar="LIST", help=text)
     parser.addini("klamm_reset_keep", text, type="args")
     text = "fail a test that gets a warning from klamm, even a hint"

@@ -9,7 +9,6 @@ import re
 import textwrap
 from datetime import timedelta
 from typing import get_args
-from unittest import mock
 
 import pytest
 
@@ -135,15 +134,9 @@ def test_the_timeout_of_create_topic_limits_its_request():
             cluster.create_topic("x", timeout=1)
 
 
-async def test_a_mock_of_aio_fault_is_awaitable(cluster):
-    assert inspect.iscoroutinefunction(cluster.aio.fault)
-    mocked = mock.create_autospec(cluster.aio)
-    await mocked.fault("count")
-    mocked.fault.assert_awaited_once()
-    pending = cluster.aio.fault("count")
-    assert inspect.iscoroutine(pending)
-    assert inspect.getcoroutinestate(pending) == inspect.CORO_CREATED
-    pending.close()
+async def test_aio_fault_can_run_as_a_task(cluster):
+    fault = await asyncio.create_task(cluster.aio.fault("count", optional=True))
+    assert [rule["id"] for rule in cluster.clear(fault)["rules"]] == [fault.id]
 
 
 def test_node_is_a_method(cluster):

@@ -20,7 +20,7 @@ def cluster():
 
 
 def hints(cluster, **arguments):
-    """Wait for the lag, with the strictest filter that a test of 0.5 can have, and return what is shown."""
+    """Wait for the lag, with a filter that makes warnings errors but not hints, and return what is shown."""
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("error", KlammWarning)
         cluster.wait(group="g", lag=0, **arguments)

@@ -163,18 +163,6 @@ def test_an_invalid_argument_raises_both_kinds_of_error(arguments):
     assert isinstance(raised.value, ValueError)
 
 
-def test_a_subclass_can_have_attributes_of_its_own():
-    class WithDatabase(Cluster):
-        def __init__(self):
-            self.engine = "sqlite://"
-            super().__init__()
-
-    with WithDatabase() as cluster:
-        cluster.registry_url, cluster.nodes[1].bootstrap_servers = "mock://registry", "proxy:1"
-        cluster.create_topic("t")
-        assert (cluster.engine, cluster.registry_url, cluster.topics()) == ("sqlite://", "mock://registry", ["t"])
-
-
 def test_create_topic_with_the_default_count_takes_over_an_automatic_topic():
     with Cluster(config={"num.partitions": 2}) as cluster:
         cluster.create_topic("t")
