@@ -21,7 +21,7 @@ const (
 )
 
 // longTimeouts has the controls whose default is not controlTimeout.
-var longTimeouts = map[string]time.Duration{"reset": 30 * time.Second, "end_outage": 120 * time.Second, "restore": 120 * time.Second}
+var longTimeouts = map[string]time.Duration{"reset": 30 * time.Second, "create_topic": 30 * time.Second, "end_outage": 120 * time.Second, "restore": 120 * time.Second}
 
 // AnyBroker lets klamm choose the broker to which something moves.
 const AnyBroker = -1
@@ -42,8 +42,8 @@ func (d duration) MarshalJSON() ([]byte, error) {
 // Control runs a control by its name, and decodes its result as JSON into result, unless that is nil.
 //
 // Each control returns when its effect holds on all running nodes. Its timeout is the deadline of the context,
-// or else 10 s, but 30 s for "reset" and 2 minutes for "end_outage" and "restore". It then returns a [ControlError]
-// with what it saw.
+// or else 10 s, but 30 s for "reset" and "create_topic", and 2 minutes for "end_outage" and "restore".
+// It then returns a [ControlError] with what it saw.
 // A control that waits returns at once if an [Application] crashes.
 func (c *Cluster) Control(ctx context.Context, name string, args Args, result any) error {
 	if err := ctx.Err(); err != nil {

@@ -101,7 +101,7 @@ export type Settings = Readonly<Record<string, string | number | boolean>>;
 /** Milliseconds, or a text such as "90s" or "8d". */
 export type Duration = number | string;
 export interface Timeout {
-  /** 10 s by default, but 30 s for `reset`, and 2 minutes for `endOutage` and `restore`. */
+  /** 10 s by default, but 30 s for `reset` and `createTopic`, and 2 minutes for `endOutage` and `restore`. */
   timeout?: Duration;
 }
 

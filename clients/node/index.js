@@ -15,7 +15,7 @@ const { camelCase, isObject, toArguments, toRecord, toSpec, typesOf } = require(
 
 const START_MS = 120_000;
 /** The default timeouts in seconds of the controls that have more than 10. */
-const LONG_TIMEOUTS = { reset: 30, end_outage: 120, restore: 120 };
+const LONG_TIMEOUTS = { reset: 30, create_topic: 30, end_outage: 120, restore: 120 };
 /** The id of the cluster of each fault and snapshot. Their own ids count from 1 in every cluster. */
 const OWNERS = new WeakMap();
 

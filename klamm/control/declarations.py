@@ -203,12 +203,11 @@ class Controls(ABC, Generic[FaultHandle]):
         *,
         replication_factor: int | None = None,
         config: Settings | None = None,
-        timeout: Duration | None = None,
+        timeout: Duration | None = 30,
     ) -> results.CreatedTopic:
         """Create a topic, and wait until it accepts records.
 
-        In Python, this returns None unless you pass `details=True`, and raises `KafkaError` if Kafka refuses the topic,
-        for example because it exists.
+        This fails with the status 409 if the topic exists, and with 400 if Kafka refuses it for another reason.
 
         Args:
             topic: The topic's name.

@@ -20,7 +20,6 @@ from klamm.control.errors import NOT_OFFERED, TIMED_OUT, Warned
 from klamm.control.errors import ClusterError as ClusterError
 from klamm.control.errors import ControlError as ControlError
 from klamm.control.errors import ControlTimeoutError as ControlTimeoutError
-from klamm.kproto.errors import REQUEST_TIMED_OUT, TOPIC_ALREADY_EXISTS, KafkaError
 from klamm.launch.spec import ClusterSpec, group_list, setting_texts, topic_list
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.server.config.sources.profiles import TEST
@@ -34,9 +33,7 @@ from klamm.testing.threads import in_background, is_in_event_loop, on_cancel, pa
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
-    from klamm.control import results
     from klamm.control.dispatch import Implementation
-    from klamm.control.seed import NewTopic
     from klamm.engine.choice import KafkaChoice
     from klamm.presets.preset import Preset
     from klamm.testing.aio import AsyncControls
@@ -46,13 +43,7 @@ if TYPE_CHECKING:
     from klamm.testing.rule_checks import RuleChecks
 
 TIMEOUT_S: Final = 30.0
-"""The default timeout of `create_topic`, and of the requests that `Cluster` itself sends."""
-_SETTLE_PARTITION_S: Final = 0.05
-"""The time that `create_topic` adds to its default timeout for each partition, because a busy machine creates them
-slowly.
-"""
-_REQUEST_MIN_S: Final = 0.5
-"""The minimum timeout of a request, so that a healthy broker can respond even if the caller's timeout is 0."""
+"""The timeout of the requests that `Cluster` itself sends, and the default for a predicate on Apache Kafka."""
 _CLIENT_ID: Final = "klamm-node-test"
 """The client id of the requests that `Cluster` itself sends.
 
@@ -111,7 +102,7 @@ class ClusterNode:
     def is_running(self) -> bool:
         return self._node.is_running
 
-    def _connect(self, timeout_s: float = TIMEOUT_S) -> Client:
+    def _connect(self) -> Client:
         """Return a super user client for this node. Raises ClusterError if another cluster answers at its address."""
         from klamm.client.blocking import Client
         from klamm.server.security.node_secret import node_login, secret_from
@@ -122,7 +113,7 @@ class ClusterNode:
         with contextlib.ExitStack() as on_error:
             address = plan.address_for_nodes or serving.address
             client = on_error.enter_context(
-                Client([address], real_time, timeout_s=timeout_s, client_id=_CLIENT_ID, login=login)
+                Client([address], real_time, timeout_s=TIMEOUT_S, client_id=_CLIENT_ID, login=login)
             )
             if (other := client.metadata().cluster_id) != serving.cluster_id:
                 raise ClusterError(f"{serving.address} belongs to another cluster, {other}; it was not changed")
@@ -557,108 +548,6 @@ class Cluster(Controls["testing.Fault"]):
         self._has_block_failed = error is not None
         await in_background(self.stop, is_cleanup=True)
 
-    def create_topic(  # type: ignore[override]  # it has a released signature, result and exception of its own
-        self,
-        topic: str | None = None,
-        partitions: int = 1,
-        *,
-        replication_factor: int | None = None,
-        config: Settings | None = None,
-        timeout: Duration | None = None,
-        name: str | None = None,
-        details: bool = False,
-    ) -> results.CreatedTopic | None:
-        """Create a topic, and wait until every broker knows it and every leader accepts records.
-
-        Args:
-            topic: The topic's name.
-            partitions: The number of partitions.
-            replication_factor: The number of replicas. The default is the number of brokers, but at most 3.
-            config: The topic's settings.
-            timeout: How long to wait. By default it is 30 seconds, plus a little for each partition.
-            name: Another keyword for `topic`.
-            details: Return the topic's name and partition count, as the control does, instead of None.
-
-        Raises:
-            KafkaError: Kafka's error, such as TOPIC_ALREADY_EXISTS. If you pass no `timeout`, a request that gets no
-                response also raises this error.
-            ControlTimeoutError: The topic was not ready in time.
-
-        Example:
-            ```python
-            cluster.create_topic("orders", 6, config={"cleanup.policy": "compact"})
-            ```
-        """
-        from klamm.control.arguments import duration_ms
-        from klamm.control.seed import NewTopic
-
-        if (topic is None) == (name is None):
-            raise TypeError("create_topic() needs the topic's name, either as `topic` or as `name`")
-        if not isinstance(given := name if topic is None else topic, str):
-            raise TypeError(f"create_topic() needs a string as the topic's name, not {given!r}")
-        new = NewTopic(
-            str.__str__(given),  # the control takes only plain data, not an enum or a NumPy number
-            _integer("partitions", partitions),
-            -1 if replication_factor is None else _integer("replication_factor", replication_factor),
-            setting_texts(config or {}),
-        )
-        timeout_s = None if timeout is None else duration_ms("timeout", timeout) / 1000
-        try:
-            result = self._create_topic(new, timeout_s)
-        except ControlError as error:
-            if error.status != TIMED_OUT:
-                self._validate_topic(new, timeout_s)  # only Kafka's response has the error code
-            elif timeout is None:
-                raise KafkaError(REQUEST_TIMED_OUT, error.message) from None
-            raise
-        with self._client():  # the topic is useless if the advertised address belongs to another cluster
-            return result if details else None
-
-    def _create_topic(self, new: NewTopic, timeout_s: float | None) -> results.CreatedTopic:
-        """Run the control. Unlike the control, this takes -1 for the broker's defaults, and works in a forked child."""
-        name, count, factor, config = new
-        if count == -1:
-            count = self._default_partitions(new, timeout_s)
-        arguments = {
-            "topic": name,
-            "partitions": count,
-            "replication_factor": None if factor == -1 else factor,
-            "timeout": TIMEOUT_S + _SETTLE_PARTITION_S * max(count, 0) if timeout_s is None else timeout_s,
-            "config": config,
-        }
-        run = self.control if os.getpid() == self._owner else self._control_in_fork
-        result: results.CreatedTopic = run("create_topic", **arguments)
-        return result
-
-    def _default_partitions(self, new: NewTopic, timeout_s: float | None) -> int:
-        """Return the partition count that the broker would give to a topic. Raises KafkaError."""
-        from klamm.control.seed import UNUSED_TOPIC
-
-        try:
-            return self._validate_topic(new, timeout_s)
-        except KafkaError as error:
-            if error.code == TOPIC_ALREADY_EXISTS:  # the control may take it over, so ask with another name
-                with contextlib.suppress(KafkaError):
-                    return self._validate_topic(new._replace(name=UNUSED_TOPIC), timeout_s)
-            raise
-
-    def _validate_topic(self, new: NewTopic, timeout_s: float | None) -> int:
-        """Return the partition count that a topic would get, or raise the KafkaError with which it would be refused."""
-        from klamm.client.topics import create_topic
-
-        name, count, factor, config = new
-        request_s, began = TIMEOUT_S if timeout_s is None else max(timeout_s, _REQUEST_MIN_S), real_time.monotonic()
-        check = create_topic(
-            name, partitions=count, replication_factor=factor, config=config.items(), validate_only=True
-        )
-        try:
-            with self._client(request_s) as client:
-                return client.run(check)[0]
-        except KafkaError as error:
-            if timeout_s is not None and real_time.monotonic() - began >= request_s:
-                raise ControlTimeoutError(TIMED_OUT, f"create_topic timed out after {timeout_s:g} s: {error}") from None
-            raise error from None
-
     def run(
         self,
         application: Callable[..., object] | str | Sequence[str | os.PathLike[str]],
@@ -839,8 +728,10 @@ class Cluster(Controls["testing.Fault"]):
         __tracebackhide__ = True
         host = self._running()
         if os.getpid() != self._owner:
-            if name == "reset":
-                return self._control_in_fork(name, **arguments)
+            if name in ("reset", "create_topic"):
+                from klamm.testing import forks
+
+                return forks.call(host, name, arguments)
             raise ClusterError(f"only the process that started the cluster can call {name}; others use control=True")
         # Pause pyfakefs only to start a node. During other controls, such as a wait, the application keeps running.
         with _real_files(host) if name in ("node", "end_outage") else contextlib.nullcontext():
@@ -871,11 +762,6 @@ class Cluster(Controls["testing.Fault"]):
         schema_id: int = self._control("report", partial(register_file, subject, Loader().load(kind, path)))
         return schema_id
 
-    def _control_in_fork(self, name: str, /, **arguments: Any) -> Any:
-        from klamm.testing import forks
-
-        return forks.call(self._running(), name, arguments)
-
     def _await_metadata(self) -> None:
         """Wait until the brokers know the topics that clients have changed. A forked child cannot run controls."""
         from klamm.control.catching_up.barrier import metadata_only
@@ -883,10 +769,10 @@ class Cluster(Controls["testing.Fault"]):
         if os.getpid() == self._owner:
             self._control("report", metadata_only)
 
-    def _client(self, timeout_s: float = TIMEOUT_S) -> Client:
+    def _client(self) -> Client:
         for node in self._brokers:
             if node._node.is_available:
-                return node._connect(timeout_s)
+                return node._connect()
         if any(node.is_running for node in self._brokers):
             raise ClusterError(
                 "all running brokers are paused or isolated, or have not caught up since: call recover()"

@@ -17,7 +17,6 @@ from klamm.control.arguments import CONVERTERS
 from klamm.control.declarations import CONTROLS, FaultAction, RuleKeys
 from klamm.control.dispatch import function_of
 from klamm.faults.rules import KEYS, RuleError, parse_rule
-from klamm.kproto import errors
 from klamm.testing import Cluster, ControlError, ControlTimeoutError
 
 
@@ -63,42 +62,33 @@ def test_a_wrong_call_is_a_type_error(cluster):
 async def test_create_topic_takes_the_arguments_of_the_control(cluster):
     await cluster.aio.create_topic("a", config={"retention.ms": 1000})
     cluster.create_topic(topic="b", timeout="5s")
-    cluster.create_topic(name="c", partitions=2)
-    assert await cluster.aio.topics() == ["a", "b", "c", "t"]
+    assert await cluster.aio.topics() == ["a", "b", "t"]
     with pytest.raises(ControlError, match="timeout must be seconds"):
         cluster.create_topic("d", timeout="soon")
 
 
-def test_create_topic_is_in_the_timeline_and_can_return_its_result():
-    with Cluster(config={"num.partitions": 3}) as cluster:
-        assert cluster.create_topic("a", 2) is None
-        assert cluster.create_topic("b", -1, details=True) == {"topic": "b", "partitions": 3}
+def test_create_topic_returns_its_result_and_is_in_the_timeline():
+    with Cluster() as cluster:
+        assert cluster.create_topic("a", 2) == {"topic": "a", "partitions": 2}
         assert cluster.report()["timeline"][0]["text"].startswith("create_topic topic=a partitions=2")
 
 
 @pytest.mark.parametrize(
-    ("arguments", "code"),
+    ("arguments", "status", "cause"),
     [
-        ({"topic": ""}, errors.INVALID_TOPIC_EXCEPTION),
-        ({"topic": "a b"}, errors.INVALID_TOPIC_EXCEPTION),
-        ({"topic": "t", "partitions": -1}, errors.TOPIC_ALREADY_EXISTS),
-        ({"topic": "new", "partitions": 0}, errors.INVALID_PARTITIONS),
-        ({"topic": "new", "partitions": -2}, errors.INVALID_PARTITIONS),
-        ({"topic": "new", "replication_factor": 9}, errors.INVALID_REPLICATION_FACTOR),
-        ({"topic": "new", "config": {"retention.ms": "long"}}, errors.INVALID_CONFIG),
+        ({"topic": ""}, 400, "topic must be a string that is not empty"),
+        ({"topic": "a b"}, 400, "INVALID_TOPIC_EXCEPTION"),
+        ({"topic": "t"}, 409, "TOPIC_ALREADY_EXISTS"),
+        ({"topic": "new", "partitions": 0}, 400, "INVALID_PARTITIONS"),
+        ({"topic": "new", "partitions": -1}, 400, "partitions must be a whole number from 0"),
+        ({"topic": "new", "replication_factor": 9}, 400, "INVALID_REPLICATION_FACTOR"),
+        ({"topic": "new", "config": {"retention.ms": "long"}}, 400, "INVALID_CONFIG"),
     ],
 )
-def test_create_topic_raises_kafkas_error(cluster, arguments, code):
-    with pytest.raises(errors.KafkaError) as raised:
+def test_create_topic_fails_like_other_controls(cluster, arguments, status, cause):
+    with pytest.raises(ControlError, match=cause) as raised:
         cluster.create_topic(**arguments)
-    assert raised.value.code == code and "new" not in cluster.topics()
-
-
-def test_the_default_partition_count_needs_no_other_topic_name(klamm_cluster):
-    klamm_cluster.create_topic("klamm_validated-only")  # the broker now refuses the name with a dot
-    assert klamm_cluster.create_topic("new", -1, details=True) == {"topic": "new", "partitions": 1}
-    with pytest.raises(errors.KafkaError, match="'new' already exists"):
-        klamm_cluster.create_topic("new", -1)
+    assert raised.value.status == status and "new" not in cluster.topics()
 
 
 @pytest.mark.posix("it has no fork")
@@ -107,15 +97,15 @@ def test_a_forked_child_creates_a_topic_with_the_control(klamm_cluster):
     cluster = klamm_cluster
 
     def create():
-        assert cluster.create_topic("forked", -1, details=True) == {"topic": "forked", "partitions": 1}
-        with pytest.raises(errors.KafkaError, match="already exists"):
+        assert cluster.create_topic("forked") == {"topic": "forked", "partitions": 1}
+        with pytest.raises(ControlError, match="already exists"):
             cluster.create_topic("forked")
 
     child = multiprocessing.get_context("fork").Process(target=create)
     child.start()
     child.join(60)
     assert child.exitcode == 0 and "forked" in cluster.topics()
-    assert "create_topic topic=forked partitions=1 config={}" in [row["text"] for row in cluster.report()["timeline"]]
+    assert "create_topic topic=forked" in [row["text"] for row in cluster.report()["timeline"]]
 
 
 def test_the_examples_of_the_arguments_of_cluster_are_valid():

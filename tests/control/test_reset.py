@@ -33,7 +33,7 @@ from klamm.client import quotas, topics
 from klamm.client.blocking import Client
 from klamm.control.call import ControlCall
 from klamm.control.rollback.reset import _await_assignments
-from klamm.kproto.errors import MEMBER_ID_REQUIRED, OUT_OF_ORDER_SEQUENCE_NUMBER, KafkaError
+from klamm.kproto.errors import MEMBER_ID_REQUIRED, OUT_OF_ORDER_SEQUENCE_NUMBER
 from klamm.kproto.formats.metadata_records import RegisterBrokerRecord
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.messages.join_group import JoinGroupRequest, JoinGroupResponse
@@ -276,7 +276,7 @@ def test_a_topic_that_a_client_has_created_again_can_be_created(partitions):
         admin = AdminClient(cluster.client_config)
         assert done(admin.describe_configs([ConfigResource("topic", "t")]))[0]["retention.ms"].value == "5"
         for name in ("t", "used", "never-deleted"):
-            with pytest.raises(KafkaError, match="TOPIC_ALREADY_EXISTS"):
+            with pytest.raises(ControlError, match="TOPIC_ALREADY_EXISTS"):
                 cluster.create_topic(name)
 
 

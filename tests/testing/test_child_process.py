@@ -25,7 +25,7 @@ def test_settings_come_neither_from_the_environment_nor_by_the_command_line(monk
                 ["ps", "-ww", "-o", "args=", "-p", str(cluster.nodes[1].pid)]
             )
             assert cluster.bootstrap_servers != other.bootstrap_servers
-            cluster.create_topic("mine", -1)
+            cluster.produce("mine", "tea")
             assert cluster.leader("mine", 2) == 1
             cluster.reset()
         assert other.topics() == ["precious"]
@@ -37,9 +37,9 @@ def test_nothing_is_changed_on_another_cluster(process: bool) -> None:
         other.create_topic("precious")
         advertised = {"advertised.listeners": f"PLAINTEXT://{other.bootstrap_servers}"}
         with Cluster(process=process, config=advertised) as cluster:
-            for change in (lambda: cluster.create_topic("t"), cluster.topics):
-                with pytest.raises(ClusterError, match="belongs to another cluster"):
-                    change()
+            cluster.create_topic("t")
+            with pytest.raises(ClusterError, match="belongs to another cluster"):
+                cluster.topics()
             cluster.reset()
         assert other.topics() == ["precious"]
 

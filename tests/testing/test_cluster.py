@@ -104,7 +104,7 @@ def test_a_port_in_use_is_named(process: bool, brokers: int) -> None:
 
 def test_a_setting_may_be_a_number() -> None:
     with Cluster(config={"num.partitions": 2}) as cluster:  # type: ignore[dict-item]
-        cluster.create_topic("t", partitions=-1)
+        cluster.produce("t", "tea")
         assert cluster.leader("t", 1) == 1
 
 
@@ -112,8 +112,8 @@ def test_errors_have_kafkas_codes() -> None:
     with Cluster() as cluster:
         cluster.create_topic("t")
         with pytest.raises(KafkaError) as caught:
-            cluster.create_topic("t")
-        assert caught.value.code == errors.TOPIC_ALREADY_EXISTS
+            cluster.leader("t", 1)
+        assert caught.value.code == errors.UNKNOWN_TOPIC_OR_PARTITION
 
 
 @pytest.mark.parametrize("process", [False, True])
@@ -163,8 +163,8 @@ def test_an_invalid_argument_raises_both_kinds_of_error(arguments):
     assert isinstance(raised.value, ValueError)
 
 
-def test_create_topic_with_the_default_count_takes_over_an_automatic_topic():
-    with Cluster(config={"num.partitions": 2}) as cluster:
+def test_create_topic_takes_over_an_automatic_topic():
+    with Cluster() as cluster:
         cluster.create_topic("t")
         cluster.reset()
         with WireClient(cluster.bootstrap_servers) as wire:
@@ -173,8 +173,5 @@ def test_create_topic_with_the_default_count_takes_over_an_automatic_topic():
             )
             wire.ask(asking, 9, MetadataResponse)
         assert cluster.topics() == ["t"]
-        assert cluster.create_topic("t", -1, details=True) == {"topic": "t", "partitions": 2}
-        with pytest.raises(TypeError, match="a string as the topic's name, not b'u'"):
-            cluster.create_topic(b"u")
-        with pytest.raises(TypeError, match="partitions must be a whole number"):
-            cluster.create_topic("u", 2.0)
+        assert cluster.create_topic("t", 2) == {"topic": "t", "partitions": 2}
+        assert cluster.leader("t", 1) == 1

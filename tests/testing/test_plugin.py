@@ -70,11 +70,12 @@ def beat():
 """
 MARKED = """
 import pytest
+from klamm.explore.history import default_partition_count
 
 pytestmark = pytest.mark.klamm(topics=["of-module"], config={"num.partitions": 2, "auto.create.topics.enable": False})
 
 def partitions(cluster):
-    cluster.create_topic("new", -1)
+    cluster.create_topic("new", default_partition_count(cluster, "new"))
     return cluster.leader("new", 1)
 
 @pytest.mark.klamm(topics=["of-class"], config={"log.retention.ms": 5})

@@ -14,10 +14,9 @@ from kafka import KafkaConsumer, KafkaProducer
 from compat.harness.fitting import fit
 from compat.harness.waiting import wait_until
 from klamm.kproto import errors
-from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
-from klamm.testing import Cluster, ClusterError
+from klamm.testing import Cluster, ClusterError, ControlError
 from klamm.testing.wire import WireClient
 
 
@@ -156,9 +155,8 @@ def test_a_data_dir_is_kept(tmp_path: Path) -> None:
 
 
 def test_a_topic_cannot_have_more_replicas_than_there_are_brokers() -> None:
-    with Cluster(brokers=2) as cluster, pytest.raises(KafkaError) as caught:
+    with Cluster(brokers=2) as cluster, pytest.raises(ControlError, match="INVALID_REPLICATION_FACTOR"):
         cluster.create_topic("t", replication_factor=3)
-    assert caught.value.code == errors.INVALID_REPLICATION_FACTOR
 
 
 def test_settings_that_make_the_cluster_are_not_the_users() -> None:

@@ -24,7 +24,7 @@ running nodes. For an introduction, see [Waiting and inspecting](../guides/contr
 | any language | `POST /control/expel` with `{"group": "billing"}` |
 
 Every control also takes a `timeout`. The default is 10 seconds, and 30 seconds on Apache Kafka. It is 30 seconds for
-`reset`, and in Python for `create_topic`. It is two minutes for `end_outage` and `restore`. A duration is a number of
+`reset` and `create_topic`, and two minutes for `end_outage` and `restore`. A duration is a number of
 seconds, a `timedelta`, or a string such as `"250ms"`, `"1h30m"` or `"8d"`.
 
 In Python, most results are [typed dictionaries](python-types.md#result-types). A failed control raises

@@ -16,8 +16,6 @@ from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer
 from compat.harness.waiting import wait_until
 from klamm.client import acls, configs, groups, quotas, users
 from klamm.client.blocking import Client
-from klamm.kproto import errors
-from klamm.kproto.errors import KafkaError
 from klamm.system import real_time
 from klamm.testing import Cluster, ClusterError, ControlError, KlammWarning
 from tests.observations.clients import kinds, make_all_mistakes
@@ -172,10 +170,9 @@ def test_settings_topics_and_seed(cluster, engine):
 def test_a_topic_is_created_once(cluster, repetition):
     cluster.create_topic("new", 4)
     assert cluster.leader("new", 3) == 1
-    for name, code in (("new", errors.TOPIC_ALREADY_EXISTS), ("in valid", errors.INVALID_TOPIC_EXCEPTION)):
-        with pytest.raises(KafkaError) as refusal:
+    for name, cause in (("new", "TOPIC_ALREADY_EXISTS"), ("in valid", "INVALID_TOPIC_EXCEPTION")):
+        with pytest.raises(ControlError, match=cause):
             cluster.create_topic(name, 4)
-        assert refusal.value.code == code
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])

@@ -148,7 +148,7 @@ def test_shutdowns_are_judged_as_in_python():
 def test_default_timeouts():
     defaults = {name: signature(each.method).parameters["timeout"].default for name, each in CONTROLS.items()}
     for path in JAVA / "Controls.java", NODE / "index.js", GO / "controls.go":
-        table = re.search("(?i)long_?timeouts = (.*)", path.read_text())[1]
+        table = re.search(r"(?i)long_?timeouts =\s+(.*)", path.read_text())[1]
         found = {name: int(seconds) for name, seconds in re.findall(r'(\w+)"?[:,] (\d+)', table)}
         assert found == {name: seconds for name, seconds in defaults.items() if seconds}, path
 

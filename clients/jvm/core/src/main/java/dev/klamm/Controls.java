@@ -72,7 +72,8 @@ public abstract class Controls {
     public enum GroupType { CLASSIC, CONSUMER, SHARE, STREAMS }
 
     /** The default timeouts in seconds of the controls that have more than 10. */
-    private static final Map<String, Integer> LONG_TIMEOUTS = Map.of("reset", 30, "end_outage", 120, "restore", 120);
+    private static final Map<String, Integer> LONG_TIMEOUTS =
+            Map.of("reset", 30, "create_topic", 30, "end_outage", 120, "restore", 120);
     private static final Duration RESPONSE_GRACE = Duration.ofSeconds(30);
 
     Controls() {
