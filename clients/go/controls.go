@@ -564,11 +564,6 @@ func (c *Cluster) Advance(ctx context.Context, by time.Duration) (Aged, error) {
 	return call[Aged](ctx, c, "advance", Args{"by": duration(by)})
 }
 
-// AdvanceWithDetails is Advance, but also counts the committed offsets that have expired.
-func (c *Cluster) AdvanceWithDetails(ctx context.Context, by time.Duration) (AgedDetails, error) {
-	return call[AgedDetails](ctx, c, "advance", Args{"by": duration(by), "details": true})
-}
-
 // Snapshot remembers the state of the cluster.
 func (c *Cluster) Snapshot(ctx context.Context) (SnapshotID, error) {
 	result, err := call[struct{ ID SnapshotID }](ctx, c, "snapshot", nil)

@@ -95,7 +95,7 @@ func TestArrangingAndAsserting(t *testing.T) {
 		equal(t, []any{report.Causes[0], report.Groups[0].Group, report.Groups[0].State}, []any{"the database is down", "billing", "Empty"})
 		equal(t, report.Observations, []klamm.Observation{})
 		contains(t, report.Topics, "{stock 2 0 true}")
-		equal(t, must(c.AdvanceWithDetails(ctx, 8*24*time.Hour)).ExpiredOffsets, 1)
+		equal(t, must(c.Advance(ctx, 8*24*time.Hour)).ExpiredOffsets, 1)
 		ok(c.DeleteTopic(ctx, "stock"))
 		equal(t, status(c.Records(ctx, "stock")), 404)
 	})

@@ -168,12 +168,7 @@ type Aged struct {
 	KeptMembers         int `json:"kept_members"`
 	AbortedTransactions int `json:"aborted_transactions"`
 	DeletedRecords      int `json:"deleted_records"`
-}
-
-// AgedDetails has the effects of [Cluster.AdvanceWithDetails].
-type AgedDetails struct {
-	Aged
-	ExpiredOffsets int `json:"expired_offsets"`
+	ExpiredOffsets      int `json:"expired_offsets"`
 }
 
 // A SnapshotID identifies a state that a cluster can return to.

@@ -239,15 +239,13 @@ export interface Cluster extends AsyncDisposable {
   expireSessions(user?: string, options?: { clientId?: string } & Timeout): Promise<{ sessions: number }>;
   /** Expires the OAuth and delegation tokens of the matching users, together with their sessions. */
   expireTokens(user?: string, options?: Timeout): Promise<{ sessions: number; delegationTokens: number }>;
-  /** Also counts the committed offsets that have expired. */
-  advance(by: Duration, options: { details: true } & Timeout): Promise<Advanced & { expiredOffsets: number }>;
   /** Makes all that exists now older. */
-  advance(by: Duration, options?: { details?: boolean } & Timeout): Promise<Advanced>;
+  advance(by: Duration, options?: Timeout): Promise<Advanced>;
   snapshot(options?: Timeout): Promise<{ id: number }>;
   restore(
     snapshot: { id: number } | number,
-    options?: { details?: boolean } & Timeout,
-  ): Promise<{ rejoinedMembers: number; clusterId?: string; deleted?: { topics: string[] }; text?: string }>;
+    options?: Timeout,
+  ): Promise<{ rejoinedMembers: number; clusterId: string; deleted: { topics: string[] }; text: string }>;
   /** Runs a control by its name. */
   control(name: string, args?: Record<string, unknown>): Promise<unknown>;
   /** Stops the applications, and resolves when the cluster has stopped, or is detached. It can be called again. */
@@ -397,6 +395,7 @@ export interface Advanced {
   keptMembers: number;
   abortedTransactions: number;
   deletedRecords: number;
+  expiredOffsets: number;
 }
 
 export type Action =

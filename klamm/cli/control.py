@@ -73,22 +73,16 @@ def run(args: argparse.Namespace) -> int:
         arguments = parse_arguments(args.name, args.arguments)
         url, config = arguments.pop("url", args.url), arguments.pop("command_config", args.command_config)
         settings = read_settings(config)
-        added: dict[str, Any] = {"details": True} if args.name == "restore" else {}
         if url is None and os.environ.get(URL_VARIABLE):
             url = os.environ[URL_VARIABLE]
         elif url is None:
-            url, added = _DEFAULT_URL, added | _guard_default_port(args.name, settings)
-        status, result, text = _post(url, settings, args.name, added | arguments)
-        # The server is an earlier release.
-        if status == BAD_ARGUMENT and any(name in result["error"] for name in added):
-            status, result, text = _post(url, settings, args.name, arguments)
+            url, arguments = _DEFAULT_URL, _guard_default_port(args.name, settings) | arguments
+        status, result, text = _post(url, settings, args.name, arguments)
     except (OSError, ValueError, ControlError) as error:
         return report(error, 2)
     if status == 200:
         if CONTROLS[args.name].deletes and "text" in result:
             report(result["text"])
-        if "details" in added.keys() - arguments.keys():
-            text = json.dumps({"rejoined_members": result["rejoined_members"]})
         print(text)  # printed as received, so that numbers keep their digits
         return 0
     if result.get("saw") is not None:

@@ -869,25 +869,14 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @overload
-    def advance(
-        self, by: Duration, *, details: Literal[True], timeout: Duration | None = None
-    ) -> results.AdvanceDetails: ...
-
-    @overload
-    def advance(self, by: Duration, *, details: bool = False, timeout: Duration | None = None) -> results.Advanced: ...
-
     @control("disruptions.advance", "by", is_exclusive=True, is_cancellable=False, deletes=True)
-    def advance(
-        self, by: Duration, *, details: bool = False, timeout: Duration | None = None
-    ) -> results.Advanced | results.AdvanceDetails:
+    def advance(self, by: Duration, *, timeout: Duration | None = None) -> results.Advanced:
         """Make all existing state older, so that sessions, transactions, offsets and records expire.
 
         No clock moves. Members that are alive stay in their groups.
 
         Args:
             by: The time to add to the age of everything that exists.
-            details: Also count the committed offsets that have expired.
 
         Example:
             ```python
@@ -907,27 +896,14 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @overload
-    def restore(
-        self, id: results.SnapshotId | int, *, details: Literal[True], timeout: Duration | None = 120
-    ) -> results.RestoreDetails: ...
-
-    @overload
-    def restore(
-        self, id: results.SnapshotId | int, *, details: bool = False, timeout: Duration | None = 120
-    ) -> results.Restored: ...
-
     @control("rollback.snapshots", "id", is_exclusive=True, is_cancellable=False, deletes=True)
-    def restore(
-        self, id: results.SnapshotId | int, *, details: bool = False, timeout: Duration | None = 120
-    ) -> results.Restored | results.RestoreDetails:
+    def restore(self, id: results.SnapshotId | int, *, timeout: Duration | None = 120) -> results.Restored:
         """Return to a snapshot, and delete everything that was written since.
 
         Clients can stay connected. A snapshot can be restored any number of times.
 
         Args:
             id: The result of `snapshot`, or its id.
-            details: Also return the cluster id and the names of the deleted topics.
 
         Example:
             ```python

@@ -398,11 +398,6 @@ class Advanced(TypedDict):
     kept_members: int
     aborted_transactions: int
     deleted_records: int
-
-
-class AdvanceDetails(Advanced):
-    """The result of `advance` with `details`, which also counts the committed offsets that have expired."""
-
     expired_offsets: int
 
 
@@ -412,11 +407,7 @@ class SnapshotId(TypedDict):
     id: int
 
 
-class Restored(TypedDict):
-    """The number of group members that have rejoined after a restore."""
+class Restored(Deletion):
+    """What a restore has deleted, and the number of group members that have rejoined afterwards."""
 
     rejoined_members: int
-
-
-class RestoreDetails(Restored, Deletion):
-    """The result of `restore` with `details`, which also says what was deleted."""

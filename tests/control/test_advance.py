@@ -23,7 +23,9 @@ from tests.control.timer_scenarios import (
 )
 from tests.control.timer_world import CONFIG, world_of
 
-NOTHING = {"expired_members": 0, "kept_members": 0, "aborted_transactions": 0, "deleted_records": 0}
+NOTHING = dict.fromkeys(
+    ("expired_members", "kept_members", "aborted_transactions", "deleted_records", "expired_offsets"), 0
+)
 
 
 @pytest.fixture(scope="module")
@@ -56,7 +58,7 @@ def test_the_result_counts_what_has_happened(cluster, world):
         dead.wire.close()
     assert cluster.advance(0) == cluster.advance("9m") == NOTHING | {"kept_members": 5}
     counts = {"expired_members": 2, "kept_members": 3, "aborted_transactions": 1, "deleted_records": 4}  # and a marker
-    assert cluster.advance("8d") == counts
+    assert cluster.advance("8d") == NOTHING | counts
     assert cluster.advance("100000h") == NOTHING | {"kept_members": 3}
 
 
@@ -114,7 +116,7 @@ def test_log_append_time_and_the_check_of_timestamps_stay_in_real_time(cluster, 
 def test_the_result_counts_expired_offsets(cluster, world):
     world.create_topic()
     world.commit()
-    assert [cluster.advance(by, details=True)["expired_offsets"] for by in ("1m", "8d", "8d")] == [0, 1, 0]
+    assert [cluster.advance(by)["expired_offsets"] for by in ("1m", "8d", "8d")] == [0, 1, 0]
     assert cluster.report()["text"].count("advance has made 1 committed offset expire") == 1
 
 

@@ -170,10 +170,9 @@ def test_the_command_says_what_it_has_deleted(capsys):
 
         own.snapshot()
         said = f"of cluster {cluster_id_of(own)} has deleted 1 topic (t) and"
-        assert run("restore", "1") == (
-            '{"rejoined_members": 0}\n',
-            f"klamm: restore {said} all changes since snapshot 1\n",
-        )
+        printed = run("restore", "1")
+        assert json.loads(printed.out).items() >= {"rejoined_members": 0, "deleted": {"topics": ["t"]}}.items()
+        assert printed.err == f"klamm: restore {said} all changes since snapshot 1\n"
         assert run("reset").err == f"klamm: reset {said} 0 groups\n"
 
 

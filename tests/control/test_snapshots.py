@@ -49,7 +49,7 @@ def test_connected_clients_continue_from_the_snapshot(brokers):
         for count in (4, 2):
             send(*[b"lost"] * count)
             old.values.clear()
-            assert cluster.restore(snapshot) == {"rejoined_members": 1}
+            assert cluster.restore(snapshot)["rejoined_members"] == 1
             send(b"a", b"b", b"c")
             assert (old.values, values(cluster)) == ([b"a", b"b", b"c"], [b"kept", b"a", b"b", b"c"])
 
@@ -63,7 +63,7 @@ def test_topics_groups_and_settings_return_to_each_snapshot(cluster, world):
     assert (empty, full) == ({"id": 1}, {"id": 2})
     cluster.reset()
     cluster.create_topic("later")
-    assert cluster.restore(full, details=True)["deleted"] == {"topics": ["later"]}
+    assert cluster.restore(full)["deleted"] == {"topics": ["later"]}
     for snapshot in (full, empty, full):
         restore(cluster, world, snapshot)
         names = {topic.name for topic in world.client.metadata([world.name, "later"]).topics if not topic.error_code}
@@ -101,7 +101,7 @@ def test_the_members_of_the_snapshot_are_gone(cluster, world):
     world.create_topic()
     world.commit()
     HeartbeatMember(world, "consumer").wire.close()
-    assert restore(cluster, world, cluster.snapshot()) == {"rejoined_members": 0}
+    assert restore(cluster, world, cluster.snapshot())["rejoined_members"] == 0
     assert world.members() == 0
 
 

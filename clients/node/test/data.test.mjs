@@ -108,7 +108,7 @@ test("topics and offsets", async () => {
   const { causes, observations, topics, groups } = await cluster.report();
   assert.deepEqual(observations.map(({ kind }) => kind), []);
   assert.deepEqual([causes[0], topics.find(({ topic }) => topic === "stock")?.isAutomatic, groups[0].state], ["the database is down", true, "Empty"]);
-  assert.equal((await cluster.advance("8d", { details: true, ...slow })).expiredOffsets, 1);
+  assert.equal((await cluster.advance("8d", slow)).expiredOffsets, 1);
   await cluster.deleteTopic("stock");
   await assert.rejects(cluster.records("stock"), { status: 404 });
 });

@@ -19,12 +19,6 @@ JAVA = ROOT / "clients/jvm/core/src/main/java/dev/klamm"
 NODE = ROOT / "clients/node"
 GO = ROOT / "clients/go"
 
-NOT_OFFERED = {
-    # Their `restore` returns nothing, so it has no use for details.
-    "java": {("restore", "details")},
-    "go": {("restore", "details")},
-    "node": set(),
-}
 JAVA_BUILDERS = {"produce": "Batch", "records": "RecordQuery", "requests": "RequestQuery"}
 """The controls whose arguments come from a builder, with its class."""
 CHECKS = {"wait", "records", "requests"}
@@ -90,15 +84,15 @@ def node_controls():
     return arguments
 
 
-@pytest.mark.parametrize(("language", "read"), [("java", java_controls), ("node", node_controls), ("go", go_controls)])
-def test_controls(language, read):
+@pytest.mark.parametrize("read", [java_controls, node_controls, go_controls])
+def test_controls(read):
     offered = read()
     assert offered.keys() == CONTROLS.keys()
     declared = {(name, each.name) for name, control in CONTROLS.items() for each in control.parameters}
     differences = declared ^ {(name, argument) for name, arguments in offered.items() for argument in arguments}
     # Every control has a timeout, and only packages pass the others.
     undeclared = "timeout", "types", "checks_absence", "has_matched"
-    assert {each for each in differences if each[0] != "fault" and each[1] not in undeclared} == NOT_OFFERED[language]
+    assert {each for each in differences if each[0] != "fault" and each[1] not in undeclared} == set()
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ def blocking(cluster: Cluster) -> None:
     assert_type(cluster.records("orders"), list[Record])
     with cluster.fault("delay", api="Produce", ms=timedelta(seconds=1)) as fault:
         assert_type(cluster.wait(fault=fault)["hits"], int)
-    assert_type(cluster.restore(cluster.snapshot(), details=True)["text"], str)
+    assert_type(cluster.restore(cluster.snapshot())["text"], str)
 
     cluster.fault("lose_responce")  # type: ignore[arg-type]
     cluster.fault("drop", topik="orders")  # type: ignore[call-arg]

@@ -57,7 +57,7 @@ class ClusterAges:
     ages = LogAges()
 
 
-async def advance(call: ControlCall, *, by: int, details: bool) -> results.Advanced | results.AdvanceDetails:
+async def advance(call: ControlCall, *, by: int) -> results.Advanced:
     await call.require_all_brokers(includes_stopped=True)
     await call.retry(partial(_check_leaders, call))
     if call.cluster.disturbed and not call.cluster.has_quorum():
@@ -83,7 +83,10 @@ async def advance(call: ControlCall, *, by: int, details: bool) -> results.Advan
     except TimeoutError:
         call.waits_for(f"{call.missing and call.missing.reason}; it has added {added_ms} of {by} ms")
         raise
-    result: results.Advanced = {
+    if offsets:
+        count = counted(len(offsets), "committed offset")
+        await note(call, text=f"advance has made {count} expire", is_cause=False, topic=None)
+    return {
         "expired_members": sum(not is_alive and key not in members_after for key, is_alive in members.items()),
         "kept_members": sum(key in members_after for key in members),
         "aborted_transactions": len(aborted),
@@ -92,12 +95,8 @@ async def advance(call: ControlCall, *, by: int, details: bool) -> results.Advan
             for key, log in logs.items()
             if key in logs_after and log.topic not in INTERNAL_TOPICS
         ),
+        "expired_offsets": len(offsets),
     }
-    if offsets:
-        count = counted(len(offsets), "committed offset")
-        await note(call, text=f"advance has made {count} expire", is_cause=False, topic=None)
-    detailed: results.AdvanceDetails = {**result, "expired_offsets": len(offsets)}
-    return detailed if details else result
 
 
 async def _forget_ages(call: ControlCall) -> None:

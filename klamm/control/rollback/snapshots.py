@@ -115,7 +115,7 @@ def _store_share_starts(context: NodeContext) -> Work[None]:
             yield from partition.store_start()
 
 
-async def restore(call: ControlCall, *, id: int, details: bool) -> results.Restored | results.RestoreDetails:
+async def restore(call: ControlCall, *, id: int) -> results.Restored:
     nodes, snapshots = await _nodes_in_memory(call, "restore"), call.cluster.singleton(Snapshots)
     if not 1 <= id <= len(snapshots.taken):
         ids = f"the ids are 1 to {len(snapshots.taken)}" if snapshots.taken else "none has been taken"
@@ -165,9 +165,7 @@ async def restore(call: ControlCall, *, id: int, details: bool) -> results.Resto
         rejoined = await members.await_aware(call)
     newer = [topic.name for key, topic in known.image.topics.by_id.items() if key not in wanted.image.topics.by_id]
     deletion = report_deletion(call, "restore", f"all changes since snapshot {id}", topics=set(newer) - INTERNAL_TOPICS)
-    if details:
-        return results.RestoreDetails(rejoined_members=rejoined, **deletion)
-    return results.Restored(rejoined_members=rejoined)
+    return results.Restored(rejoined_members=rejoined, **deletion)
 
 
 async def _start_stopped(call: ControlCall, stopped: Sequence[ControlledNode]) -> None:

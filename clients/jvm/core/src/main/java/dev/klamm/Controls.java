@@ -27,11 +27,7 @@ public abstract class Controls {
     }
 
     /** The effects of {@link #advance}. */
-    public record Advanced(long expiredMembers, long keptMembers, long abortedTransactions, long deletedRecords) {
-    }
-
-    /** The effects of {@link #advanceWithDetails}. */
-    public record AdvanceDetails(long expiredMembers, long keptMembers, long abortedTransactions, long deletedRecords,
+    public record Advanced(long expiredMembers, long keptMembers, long abortedTransactions, long deletedRecords,
             long expiredOffsets) {
     }
 
@@ -542,13 +538,6 @@ public abstract class Controls {
     public Advanced advance(Duration by) {
         Map<String, Object> counts = call("advance", "by", withUnit(by));
         return new Advanced(Json.number(counts, "expired_members"), Json.number(counts, "kept_members"),
-                Json.number(counts, "aborted_transactions"), Json.number(counts, "deleted_records"));
-    }
-
-    /** Advances like {@link #advance}, and also counts the committed offsets that have expired. */
-    public AdvanceDetails advanceWithDetails(Duration by) {
-        Map<String, Object> counts = call("advance", "details", true, "by", withUnit(by));
-        return new AdvanceDetails(Json.number(counts, "expired_members"), Json.number(counts, "kept_members"),
                 Json.number(counts, "aborted_transactions"), Json.number(counts, "deleted_records"),
                 Json.number(counts, "expired_offsets"));
     }

@@ -100,7 +100,7 @@ class DataTest {
         assertEquals(List.of(), report.observations());
         assertTrue(report.topics().contains(new Report.Topic("stock", 2, 1, true)), report.text());
         assertEquals("Empty", report.groups().get(0).state());
-        assertEquals(1, klamm.advanceWithDetails(Duration.ofDays(8)).expiredOffsets());
+        assertEquals(1, klamm.advance(Duration.ofDays(8)).expiredOffsets());
         klamm.deleteTopic("stock");
         assertEquals(404, assertThrows(ControlException.class, () -> klamm.deleteRecords("stock")).status());
     }
