@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"reflect"
 	"strings"
@@ -256,4 +257,16 @@ func TestDeferAndRecoverCannotHideAFailedCheck(t *testing.T) {
 	equal(t, strings.Contains(printed, "never applied"), true)
 	equal(t, strings.Contains(printed, "broken"), true)
 	equal(t, standardError(t, func() { defer klamm.Start(t).Close() }), "")
+}
+
+func TestAFailedConnectionIsAmongTheErrors(t *testing.T) {
+	t.Parallel()
+	c := klamm.Start(t)
+	connection := must(net.Dial("tcp", c.BootstrapServers()[0]))
+	defer connection.Close()
+	must(connection.Write([]byte("GET / HTTP/1.1\r\n\r\n")))
+	_, _ = io.ReadAll(connection) // until the broker closes or resets it
+	lines := must(c.Report(within(t, time.Minute), time.Time{})).Errors
+	equal(t, len(lines), 1)
+	equal(t, lines[0].API, "connection")
 }

@@ -141,10 +141,12 @@ type GroupSummary struct {
 	Members int
 }
 
-// A ReportLine is a request with errors, an event of a group, or a warning.
+// A ReportLine is an error that a client has got, an event of a group, or a warning.
 type ReportLine struct {
 	Time Millis
 	Text string
+	// API is set for an error: the name of a Kafka API, "connection" for a failed connection or login, or "HTTP".
+	API string
 }
 
 // A FaultID identifies a rule of a cluster.

@@ -519,9 +519,8 @@ export interface Report {
   timeline: TimelineEntry[];
   topics: { topic: string; partitions: number; records: number; isAutomatic: boolean }[];
   groups: (GroupOffsets & { state: string; members: number })[];
+  /** Failed Kafka requests, failed connections and logins with the `api` "connection", and HTTP errors with "HTTP". */
   errors: { time: number; node: number; api: string; clientId: string | null; text: string; count: number }[];
-  /** Failed connections and logins, with the `api` "connection", and errors of the HTTP services, with "HTTP". */
-  otherErrors?: Report["errors"];
   events: { time: number; group: string; text: string }[];
   warnings: { time: number; text: string; count: number }[];
   faults: RuleState[];

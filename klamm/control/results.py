@@ -302,8 +302,8 @@ class Observation(TypedDict):
 class Report(TypedDict):
     """What the cluster knows about a failed test. `text` has all of it, formatted for people.
 
-    `errors` has the Kafka requests that got an error. `other_errors` has failed connections and logins, with the `api`
-    "connection", and the errors of the HTTP services, with the `api` "HTTP".
+    `errors` has the Kafka requests that got an error, failed connections and logins with the `api` "connection", and
+    the errors of the HTTP services with the `api` "HTTP".
     """
 
     causes: list[str]
@@ -312,7 +312,6 @@ class Report(TypedDict):
     topics: list[TopicSummary]
     groups: list[GroupSummary]
     errors: list[ReportEntry]
-    other_errors: NotRequired[list[ReportEntry]]
     events: list[ReportEntry]
     warnings: list[ReportEntry]
     faults: list[RuleState]

@@ -71,12 +71,8 @@ def only_cause(cluster, **waited):
     return cause
 
 
-def errors_of(report):
-    return report["errors"] + report["other_errors"]
-
-
 def until_error(cluster, step=lambda: None):
-    wait_until(lambda: (step(), errors_of(cluster.report(timeout=0)))[1], "an error in the report")
+    wait_until(lambda: (step(), cluster.report(timeout=0)["errors"])[1], "an error in the report")
 
 
 @contextlib.contextmanager
@@ -225,8 +221,7 @@ def test_errors_of_the_registry(clusters):
     assert only_cause(cluster).startswith("Clients have used this cluster's HTTP services")
     assert http(url, "POST", f"{path}/versions?password=mistyped", {"schema": '"int"'}) == 409
     assert "with 409: Schema being registered is incompatible" in only_cause(cluster)
-    report = cluster.report()  # released programs expect only Kafka's APIs in `errors`
-    assert (report["errors"], {row["api"] for row in report["other_errors"]}) == ([], {"HTTP"})
+    assert {row["api"] for row in cluster.report()["errors"]} == {"HTTP"}
     cluster = clusters("plain")
     assert http(cluster.registry_url, "GET", "/subjects") == 401
     assert "credentials are missing or wrong" in only_cause(cluster)
@@ -360,7 +355,7 @@ def test_a_lookup_by_a_klamm_command_is_no_error(clusters, client_id, count):
     cluster = clusters(None)
     with Client([cluster.bootstrap_servers], real_time, client_id=client_id) as admin:
         assert admin.run(users.list_users(["carol"])) == {}
-    assert len(errors_of(cluster.report())) == count
+    assert len(cluster.report()["errors"]) == count
 
 
 def test_stopped_nodes():
@@ -436,8 +431,9 @@ def test_a_refused_login_is_a_cause_until_that_user_logs_in(clusters):
     with producer_of(own | ALICE) as other:
         other.list_topics(timeout=30)
     assert "wrong password for the user admin" in only_cause(cluster)
+    assert "connection" in {row["api"] for row in cluster.report()["errors"]}
     deliver(own, "orders")
-    assert (causes(cluster), errors_of(cluster.report())) == ([], [])
+    assert (causes(cluster), cluster.report()["errors"]) == ([], [])
 
 
 def test_the_login_of_the_test_does_not_hide_that_of_an_application_with_the_same_default_client_id(clusters):
@@ -460,7 +456,7 @@ def test_a_connection_limit_is_a_cause_until_a_client_connects():
         def has_recovered():
             with contextlib.suppress(OSError), WireClient(cluster.bootstrap_servers, client_id="app") as client:
                 ask(client, ApiVersionsRequest(), 0)
-            return only_cause(cluster).startswith("No client has sent a record") and not errors_of(cluster.report())
+            return only_cause(cluster).startswith("No client has sent a record") and not cluster.report()["errors"]
 
         wait_until(has_recovered)
 
@@ -470,7 +466,7 @@ def test_an_idle_connection_is_no_error():
         host, _, port = cluster.bootstrap_servers.rpartition(":")
         with socket.create_connection((host, int(port)), 30) as idle:
             assert idle.recv(1) == b""
-        assert errors_of(cluster.report()) == []
+        assert cluster.report()["errors"] == []
 
 
 def test_lookups_in_the_registry_are_no_errors(clusters):
@@ -478,7 +474,7 @@ def test_lookups_in_the_registry_are_no_errors(clusters):
     for path in ("/config/t-value", "/subjects/t-value/versions/latest"):
         assert http(cluster.registry_url, "GET", path) == 404
     report = cluster.report()
-    assert (report["causes"], errors_of(report)) == ([], [])
+    assert (report["causes"], report["errors"]) == ([], [])
     assert only_cause(cluster).startswith("Clients have used this cluster's HTTP services")
     assert "refused GET /subjects/t-value/versions/latest with 404" in only_cause(cluster, topic="t")
 
@@ -491,7 +487,7 @@ def test_a_refused_schema_is_a_cause_until_it_is_registered(clusters):
     assert http(cluster.registry_url, "PUT", "/config/orders-value", {"compatibility": "NONE"}) == 200
     assert register({"schema": '"int"'}) == 200
     assert "with 409" not in only_cause(cluster)
-    assert errors_of(cluster.report()) == []
+    assert cluster.report()["errors"] == []
 
 
 @pytest.mark.parametrize("api", ["Produce", "Fetch"])
@@ -510,7 +506,7 @@ def test_a_healthy_serializer_has_no_cause(clusters):
         data = AvroSerializer(client, '"string"')("tea", context)
         assert AvroDeserializer(client)(data, context) == "tea"
     report = cluster.report()
-    assert (report["causes"], errors_of(report)) == ([], [])
+    assert (report["causes"], report["errors"]) == ([], [])
 
 
 def test_a_quota_a_slow_poll_and_an_old_version(clusters):

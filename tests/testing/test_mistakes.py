@@ -218,7 +218,7 @@ def test_a_healthy_test_has_no_cause():
                 cluster.wait(group="billing", members=1)
                 cluster.wait(group="billing", lag=0)
         report = cluster.report()
-    assert (report["causes"], report["errors"], report["other_errors"]) == ([], [], []), report["text"]
+    assert (report["causes"], report["errors"]) == ([], []), report["text"]
     assert report["topics"] == [
         {"topic": "invoices", "partitions": 1, "records": 1, "is_automatic": True},
         {"topic": "orders", "partitions": 1, "records": 1, "is_automatic": False},

@@ -287,3 +287,13 @@ test("output that klamm 0.2 cannot redact is omitted with the reason", async () 
   assert.equal(await refusing(400).redact("boom", "a name"), "a name");
   assert.doesNotMatch(await refusing(undefined).redact("boom"), /older|boom/);
 });
+
+test("a failed connection is among the errors", async (t) => {
+  const own = await start();
+  t.after(() => own.stop());
+  const [host, port] = own.bootstrapServers.split(":");
+  const socket = net.connect(Number(port), host).resume();
+  socket.write("GET / HTTP/1.1\r\n\r\n");
+  await once(socket, "close");
+  assert.deepEqual((await own.report()).errors.map(({ api }) => api), ["connection"]);
+});

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.control.disruptions.certificates import Rotations
 from klamm.control.reporting.overview import disturbed_nodes
 from klamm.control.tracking.failure_log import recorded_rows
-from klamm.control.tracking.failure_rows import OTHER_APIS, ErrorResponse, HttpError
+from klamm.control.tracking.failure_rows import ErrorResponse, HttpError
 from klamm.control.tracking.timeline import Entry, Timeline, failed_waits
 from klamm.proxy.secrets import redact
 from klamm.server.network.rejections import UNEXPLAINED, Problem
@@ -60,7 +60,6 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
         "topics": [],
         "groups": [],
         "errors": [],
-        "other_errors": [],
         "events": _entries(recorded["events"])[-_SHOWN:],
         "warnings": [{**row, "text": redact(row["text"])} for row in warnings[-_SHOWN:]],
         "faults": faults,
@@ -72,9 +71,8 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
         has_requests = await _diagnose(call, result, since, recorded, doubts)
     waits = failed_waits(each for each in entries if each.is_after(first_ms))
     errors = _merged(_listed_errors(recorded, has_failed=waits.has_failed))
-    result["errors"] = [row for row in errors if row.get("api") not in OTHER_APIS][-_SHOWN:]
-    result["other_errors"] = [row for row in errors if row.get("api") in OTHER_APIS][-_SHOWN:]
-    lines = [*_lines(result, errors, len(warnings)), *doubts]
+    result["errors"] = errors[-_SHOWN:]
+    lines = [*_lines(result, len(errors), len(warnings)), *doubts]
     if down := [str(node_id) for node_id, node in cluster.nodes.items() if not node.is_ready]:
         lines.append(f"nodes that are not running: {', '.join(down)}")
     disturbed = [f"node {node_id} is {state}" for node_id, state in disturbed_nodes(cluster).items()]
@@ -200,7 +198,7 @@ def _is_log_complete(cluster: ControlledCluster, since_ms: int, served: Sequence
 
 
 def _listed_errors(recorded: Mapping[str, list[ReportRow]], *, has_failed: bool) -> Iterator[ReportRow]:
-    """Yield the rows for `errors` and `other_errors`, which are empty for a healthy client."""
+    """Yield the rows for `errors`, which is empty for a healthy client."""
     for row in recorded["errors"]:
         if isinstance(facts := row["facts"], HttpError):
             from klamm.control.reporting.recoveries import is_lookup, is_settled
@@ -239,7 +237,7 @@ def _merged(rows: Iterable[ReportRow]) -> list[results.ReportEntry]:
 # -- the text --
 
 
-def _lines(result: results.Report, errors: Sequence[results.ReportEntry], warning_count: int) -> Iterator[str]:
+def _lines(result: results.Report, error_count: int, warning_count: int) -> Iterator[str]:
     timeline, faults = result["timeline"], result["faults"]
     sections: list[tuple[str, list[str], int]] = [
         ("likely causes", [f"- {cause}" for cause in result["causes"]], 0),
@@ -251,7 +249,7 @@ def _lines(result: results.Report, errors: Sequence[results.ReportEntry], warnin
         ),
         ("topics now, counting only committed records", [*map(_topic_line, result["topics"])], 0),
         ("groups now", [*map(_group_line, result["groups"])], 0),
-        ("requests with errors", [*map(_line, errors[-_SHOWN:])], len(errors)),
+        ("requests with errors", [*map(_line, result["errors"])], error_count),
         ("warnings", [*map(_line, result["warnings"])], warning_count),
         ("fault rules", [row["text"] for row in faults[-_SHOWN:]], len(faults)),
     ]

@@ -26,8 +26,6 @@ if TYPE_CHECKING:
     from klamm.http.message import Request, Response
     from klamm.kproto.message_summary import TopicLookup
 
-OTHER_APIS: Final = "connection", "HTTP"
-"""The values of `api` in the rows that are not about a Kafka request."""
 _ERRORS_MAX: Final = 3
 """The number of errors that are listed for one response."""
 _MESSAGE_MAX: Final = 300

@@ -4,9 +4,9 @@ import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 
-/** What a cluster knows about a failed test. The text also has the errors, warnings and fault rules. */
+/** What a cluster knows about a failed test. The text also has the warnings and fault rules. */
 public record Report(List<String> causes, List<Observation> observations, List<Line> timeline, List<Topic> topics,
-        List<Group> groups, String text) {
+        List<Group> groups, List<ClientError> errors, String text) {
     /**
      * A mistake that the clients' requests show. Its kind is "producer-per-message", "commit-too-low",
      * "resume-too-high" or "key-in-two-partitions".
@@ -26,6 +26,10 @@ public record Report(List<String> causes, List<Observation> observations, List<L
     public record Group(String group, String state, int members, GroupOffsets offsets) {
     }
 
+    /** An error that a client has got. Its API is Kafka's, "connection" for a failed connection or login, or "HTTP". */
+    public record ClientError(Instant time, String api, String text) {
+    }
+
     static Report of(Map<String, Object> result) {
         List<Observation> observations = Json.objects(result.get("observations")).stream().map(row -> new Observation(
                 Json.string(row, "kind"), Json.string(row, "text"))).toList();
@@ -37,7 +41,9 @@ public record Report(List<String> causes, List<Observation> observations, List<L
         List<Group> groups = Json.objects(result.get("groups")).stream().map(row -> new Group(
                 Json.string(row, "group"), Json.string(row, "state"), (int) Json.number(row, "members"),
                 GroupOffsets.of(row))).toList();
-        return new Report(Json.strings(result, "causes"), observations, timeline, topics, groups,
+        List<ClientError> errors = Json.objects(result.get("errors")).stream().map(row -> new ClientError(
+                Json.time(row, "time"), Json.string(row, "api"), Json.string(row, "text"))).toList();
+        return new Report(Json.strings(result, "causes"), observations, timeline, topics, groups, errors,
                 Json.string(result, "text"));
     }
 }

@@ -1,13 +1,16 @@
 package dev.klamm;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
+import java.net.Socket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import java.util.stream.Stream;
@@ -61,6 +64,19 @@ class StartTest {
     void anOlderKlammIsExplained() {
         List<String> older = List.of("sh", "-c", "echo unknown command $0 >&2; exit 2");
         assertFails("or later. It printed: unknown command embed", () -> new Child(older, new Options()));
+    }
+
+    @Test
+    void aFailedConnectionIsAmongTheErrors() throws IOException {
+        try (Klamm klamm = Klamm.start()) {
+            String[] address = klamm.bootstrapServers().split(":");
+            try (Socket socket = new Socket(address[0], Integer.parseInt(address[1]))) {
+                socket.getOutputStream().write("GET / HTTP/1.1\r\n\r\n".getBytes(UTF_8));
+                socket.getInputStream().readAllBytes();
+            }
+            List<Report.ClientError> errors = klamm.reportDetails(Instant.EPOCH).errors();
+            assertEquals(List.of("connection"), errors.stream().map(Report.ClientError::api).toList());
+        }
     }
 
     @Test
