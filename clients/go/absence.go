@@ -34,7 +34,7 @@ func (c *Cluster) endChecks(hasPassed bool) {
 		_, warnings, err := c.post(ctx, "recheck", Args{"topic": topic, "forgets": !hasPassed, "timeout": duration(recheckTimeout)})
 		cancel()
 		if err != nil {
-			return // the cluster has stopped, has an outage, or is older than this package
+			return // the cluster has stopped, or has an outage
 		} else if hasPassed {
 			c.warnOfAll(warnings)
 		}

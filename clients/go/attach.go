@@ -31,7 +31,8 @@ func Attach(t testing.TB) *Cluster {
 // Connect attaches to a running cluster without a test, as in TestMain. [Cluster.Close] then only detaches.
 //
 // controlURL comes from [Cluster.ControlURL] or "klamm start --control". If it is empty, KLAMM_CONTROL has the URL.
-// Connect returns an error if no control port responds there, or if the port needs TLS or a login.
+// Connect returns an error if no control port responds there, if the port needs TLS or a login,
+// or if its klamm has another version than this package.
 func Connect(ctx context.Context, controlURL string) (*Cluster, error) {
 	if controlURL = cmp.Or(controlURL, os.Getenv("KLAMM_CONTROL")); controlURL == "" {
 		return nil, errors.New("klamm: no cluster to attach to: set KLAMM_CONTROL to the URL of its control port")
@@ -87,7 +88,7 @@ func (c *Cluster) describe(request *http.Request, result *ready) error {
 	if result.Error != "" && response.StatusCode != http.StatusNotFound {
 		return &ControlError{Status: response.StatusCode, Message: result.Error}
 	} else if err != nil || result.BootstrapServers == "" {
-		return errors.New("it is not a control port, or its klamm is older than this package")
+		return errors.New("it is not a control port")
 	}
-	return nil
+	return checkVersion("its klamm", result.Version)
 }

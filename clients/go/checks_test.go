@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -120,12 +119,6 @@ func TestAnIncompleteRequestLogIsNotSilent(t *testing.T) {
 	t.Run("requests.complete", func(t *testing.T) { equal(t, status(query(klamm.Required)), 409) })
 	contains(t, standardError(t, func() { must(query(0)) }), "klamm: requests: the list is incomplete")
 	equal(t, standardError(t, func() { must(query(klamm.NotRequired)) }), "")
-}
-
-// A new field would break the programs that list a struct's values without their names.
-func TestReleasedStructsKeepTheirFields(t *testing.T) {
-	equal(t, reflect.TypeFor[klamm.RequestQuery]().NumField(), 6)
-	equal(t, reflect.TypeFor[klamm.RuleState]().NumField(), 7)
 }
 
 func TestAnUnusedRuleFailsItsOwnTest(t *testing.T) {

@@ -23,7 +23,7 @@ import (
 	"time"
 )
 
-// Version is the release of klamm that this package belongs to.
+// Version is the release of klamm that this package belongs to. It works with no other.
 const Version = "0.7.0"
 
 const (
@@ -62,7 +62,7 @@ type ready struct {
 	ClientConfig      map[string]string `json:"client_config"`
 	Nodes             []Node
 	AvailableRegistry string `json:"available_registry"` // only while the first broker has a failure
-	Control           string
+	Control, Version  string
 	Error, Reason     string
 }
 
@@ -154,6 +154,19 @@ func executable() (string, error) {
 			"it says, unpack klamm-%s-PLATFORM.zip and add its folder to PATH, install the Python package klamm, or set KLAMM_EXECUTABLE (%w)", Version, err)
 	}
 	return program, nil
+}
+
+// checkVersion returns an error unless a program or cluster has reported the version of this package.
+func checkVersion(subject, reported string) error {
+	if reported == Version {
+		return nil
+	}
+	fact := "has version " + reported
+	if reported == "" {
+		fact = "does not report its version"
+	}
+	return fmt.Errorf("%s %s, but this package needs klamm %s: install that version, or change the package's version to match",
+		subject, fact, Version)
 }
 
 // BootstrapServers returns the addresses of the brokers.

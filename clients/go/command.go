@@ -285,9 +285,7 @@ func (p *process) lastLines(c *Cluster) string {
 		return ""
 	}
 	output, err := c.redact(output)
-	if isUnknownToKlamm(err) {
-		return "(omitted: klamm is older than this package, and cannot hide secrets: upgrade it)"
-	} else if err != nil {
+	if err != nil {
 		return "(omitted: the cluster could not hide its secrets)"
 	}
 	lines := strings.Split(output, "\n")

@@ -107,9 +107,6 @@ func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time
 		}
 	})()
 	body, warnings, err := c.post(longer, name, all)
-	for hasStatus(err, http.StatusBadRequest) && dropNewerArgument(all, err) {
-		body, warnings, err = c.post(longer, name, all)
-	}
 	if failure := (*url.Error)(nil); errors.As(err, &failure) {
 		return nil, fmt.Errorf("klamm: %s got no response: %w", name, failure.Err) // the URL has a secret
 	} else if err != nil {
@@ -385,14 +382,11 @@ type applicationNote struct {
 func (c *Cluster) noteApplication(n applicationNote) {
 	ctx := context.Background()
 	text, output := strings.ToValidUTF8(n.text, "\uFFFD"), strings.ToValidUTF8(n.output, "\uFFFD")
-	err := c.Control(ctx, "note", Args{"text": text, "is_cause": n.isCause, "output": unless(output, ""), "has_ended": unless(n.hasEnded, false)}, nil)
-	if isUnknownToKlamm(err) {
-		_ = c.NoteWith(ctx, text, NoteOptions{IsCause: n.isCause}) // klamm 0.2 lacks the other arguments
-	}
+	_ = c.Control(ctx, "note", Args{"text": text, "is_cause": n.isCause, "output": unless(output, ""), "has_ended": unless(n.hasEnded, false)}, nil)
 }
 
 // groupLeftUnasked returns a group that a consumer of the application has left unasked since that time, or "".
-// It ignores errors, because Apache Kafka and an older klamm cannot tell.
+// It ignores errors, because Apache Kafka and a cluster that is down cannot tell.
 func (c *Cluster) groupLeftUnasked(sinceMs int64, timeout time.Duration) string {
 	var events []Event
 	ctx := context.Background()
@@ -401,12 +395,6 @@ func (c *Cluster) groupLeftUnasked(sinceMs int64, timeout time.Duration) string 
 		return ""
 	}
 	return events[0].Group
-}
-
-// isUnknownToKlamm reports whether a valid call was refused, because an older klamm lacks the control or an argument.
-func isUnknownToKlamm(err error) bool {
-	var failure *ControlError
-	return errors.As(err, &failure) && (failure.Status == http.StatusBadRequest || failure.Status == http.StatusNotFound)
 }
 
 // redact has the cluster hide the secrets in a command's name or output.
@@ -573,15 +561,4 @@ func (c *Cluster) Snapshot(ctx context.Context) (SnapshotID, error) {
 // Restore returns to a snapshot.
 func (c *Cluster) Restore(ctx context.Context, id SnapshotID) error {
 	return c.Control(ctx, "restore", Args{"id": id}, nil)
-}
-
-// dropNewerArgument removes the argument that klamm 0.5 has refused, if the control works without it.
-func dropNewerArgument(args Args, refusal error) bool {
-	for _, name := range []string{"types", "checks_absence"} {
-		if _, isGiven := args[name]; isGiven && strings.Contains(refusal.Error(), "has no argument '"+name+"'") {
-			delete(args, name)
-			return true
-		}
-	}
-	return false
 }

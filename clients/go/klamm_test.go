@@ -178,7 +178,8 @@ func TestAStartThatFailsNamesTheCause(t *testing.T) {
 	t.Setenv("KLAMM_EXECUTABLE", "")
 	contains(t, failure(klamm.Options{}), "add its folder to PATH")
 	ok(os.WriteFile(script, []byte("#!/bin/sh\nexit 2"), 0o755))
-	contains(t, failure(klamm.Options{}), "ended with exit status 2 before the cluster was ready")
+	contains(t, failure(klamm.Options{}), "it must be klamm "+klamm.Version)
+	contains(t, failure(klamm.Options{OwnProcess: true}), "ended with exit status 2 before the cluster was ready")
 	ok(os.WriteFile(script, []byte("#!/bin/sh\nread a; read b"), 0o755))
 	contains(t, failure(klamm.Options{StartTimeout: 50 * time.Millisecond}), "not ready in time")
 }

@@ -10,7 +10,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"strings"
 	"time"
 )
 
@@ -23,7 +22,7 @@ type child struct {
 
 func startChild(program string, stopLimit time.Duration, args ...string) (*child, error) {
 	cmd := exec.Command(program, args...)
-	cmd.Env = append(os.Environ(), "KLAMM_ERROR_DETAILS=1", fmt.Sprint(stopVariable, "=", stopLimit.Milliseconds()))
+	cmd.Env = append(os.Environ(), fmt.Sprint(stopVariable, "=", stopLimit.Milliseconds()))
 	cmd.Stderr = os.Stderr
 	input, inputErr := cmd.StdinPipe()
 	output, outputErr := cmd.StdoutPipe()
@@ -65,10 +64,17 @@ func startInOwnProcess(ctx context.Context, program string, spec []byte, stopLim
 		return ready{}, nil, notReadyInTime(ctx)
 	case line := <-lines:
 		var cluster ready
-		if json.Unmarshal(line, &cluster) != nil || cluster.Control == "" {
+		if json.Unmarshal(line, &cluster) != nil {
 			_ = p.end(withKill(stopLimit))
-			cause := fmt.Sprintf(`%s ended with %v before the cluster was ready; it needs the command "klamm embed"`, program, p.cmd.ProcessState)
-			return ready{}, nil, notStarted(cmp.Or(cluster.Reason, cluster.Error, cause))
+			return ready{}, nil, notStarted(fmt.Sprintf("%s ended with %v before the cluster was ready; it must be klamm %s", program, p.cmd.ProcessState, Version))
+		}
+		cause := cmp.Or(cluster.Reason, cluster.Error)
+		if err := checkVersion(program, cluster.Version); err != nil {
+			cause = err.Error() // it also explains other errors, such as an unknown option
+		}
+		if cause != "" {
+			_ = p.end(withKill(stopLimit))
+			return ready{}, nil, notStarted(cause)
 		}
 		return cluster, func() error { return p.end(withKill(stopLimit)) }, nil
 	}
@@ -80,8 +86,7 @@ func withKill(stopLimit time.Duration) time.Duration {
 }
 
 func notStarted(cause string) error {
-	// klamm 0.2 sends no reason, but only the error with this prefix.
-	return fmt.Errorf("klamm did not start: %s", strings.TrimPrefix(cause, "the cluster did not start: "))
+	return fmt.Errorf("klamm did not start: %s", cause)
 }
 
 func notReadyInTime(ctx context.Context) error {

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -42,10 +44,10 @@ func standardError(t *testing.T, function func()) string {
 	return string(must(os.ReadFile(file.Name())))
 }
 
-// useScript makes a shell script the program, in which $klamm is the real one.
+// useScript makes a shell script the program.
 func useScript(t *testing.T, text string) {
 	script := filepath.Join(t.TempDir(), "klamm")
-	ok(os.WriteFile(script, []byte(fmt.Sprintf("#!/bin/sh\nklamm='%s'\n%s", os.Getenv("KLAMM_EXECUTABLE"), text)), 0o755))
+	ok(os.WriteFile(script, []byte("#!/bin/sh\n"+text), 0o755))
 	t.Setenv("KLAMM_EXECUTABLE", script)
 }
 
@@ -121,23 +123,31 @@ func TestAStartThatIsCanceledLeavesTheOthersRunning(t *testing.T) {
 	ok(other.Reset(context.Background()))
 }
 
-func TestAnOlderProgramWorksWithAWarning(t *testing.T) {
-	t.Run("without the flag", func(t *testing.T) {
-		useScript(t, `[ $# = 1 ] || exit 2; exec "$klamm" "$@"`)
-		printed := standardError(t, func() { equal(t, pid(klamm.Start(t)) != pid(klamm.Start(t)), true) })
-		equal(t, strings.Count(printed, "is older than this package"), 1)
-	})
-	t.Run("with the flag", func(t *testing.T) {
-		useScript(t, `echo '{"version": "0.1.10"}'; exec "$klamm" "$@"`)
-		contains(t, standardError(t, func() { klamm.Start(t) }), "has version 0.1.10, but this package needs "+klamm.Version)
-	})
+func TestAnotherVersionIsRefused(t *testing.T) {
+	ctx, needs := context.Background(), ", but this package needs klamm "+klamm.Version+": install that version"
+	for line, fact := range map[string]string{
+		`{"version": "0.1.10", "control": "http://127.0.0.1:1", "bootstrap_servers": "127.0.0.1:1"}`: "klamm has version 0.1.10",
+		`{"version": "99.0.0", "control": "http://127.0.0.1:1", "bootstrap_servers": "127.0.0.1:1"}`: "klamm has version 99.0.0",
+		`{"control": "http://127.0.0.1:1", "bootstrap_servers": "127.0.0.1:1"}`:                      "klamm does not report its version",
+	} {
+		useScript(t, "echo '"+line+"'; while read line; do :; done")
+		for _, isOwn := range []bool{false, true} {
+			_, err := klamm.Launch(ctx, klamm.Options{OwnProcess: isOwn})
+			contains(t, err, fact+needs)
+		}
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, line) }))
+		_, err := klamm.Connect(ctx, server.URL)
+		server.Close()
+		contains(t, err, fact+needs)
+	}
 }
 
 func TestALongerStartTimeoutAllowsALongerStop(t *testing.T) {
-	useScript(t, `[ $2 ] && echo '{"version": "9"}'
+	useScript(t, `version='"version": "`+klamm.Version+`"'
+[ $2 ] && echo "{$version}"
 read line
 limit=$(echo "$line" | grep -o 'KLAMM_STOP_TIMEOUT_MS":"[0-9]*' | tr -dc 0-9)
-echo "{\"id\": 1, \"error\": \"${limit:-$KLAMM_STOP_TIMEOUT_MS} ms\"}"`)
+echo "{$version, \"id\": 1, \"error\": \"${limit:-$KLAMM_STOP_TIMEOUT_MS} ms\"}"`)
 	for _, isOwn := range []bool{false, true} {
 		_, err := klamm.Launch(context.Background(), klamm.Options{StartTimeout: 90 * time.Second, OwnProcess: isOwn})
 		contains(t, err, "start: 90000 ms")

@@ -296,8 +296,10 @@ func poll[R listed](ctx context.Context, c *Cluster, topic string, args Args, wa
 			}
 			return !verdicts[record.identity()]
 		})
-		if wanted == 0 && len(matching) > 0 { // klamm 0.5 lacks this control, so an error is harmless
-			_, _, _ = c.post(ctx, "recheck", Args{"topic": topic, "has_matched": true})
+		if wanted == 0 && len(matching) > 0 { // the call was no check for absence after all
+			if _, err := c.send(ctx, "recheck", Args{"topic": topic, "has_matched": true}, timeout, nil); err != nil {
+				return nil, err
+			}
 		}
 		if len(matching) >= wanted {
 			c.warnOfAll(warnings) // only those of the last reading, or each poll would repeat them

@@ -162,6 +162,8 @@ type RuleState struct {
 	Text            string
 	// Failure is the error of the control that the rule has run, or empty.
 	Failure string
+	// AddedBy is the rule whose control has added this one, or 0.
+	AddedBy FaultID `json:"added_by"`
 }
 
 // Aged has the effects of [Cluster.Advance].

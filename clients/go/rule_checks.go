@@ -57,12 +57,7 @@ func (c *Cluster) adoptRules(isChosen func(trackedRule) bool) {
 	c.mu.Lock()
 	hasRules := slices.ContainsFunc(c.rules, isChosen)
 	c.mu.Unlock()
-	var report struct {
-		Faults []struct {
-			ID      FaultID
-			AddedBy FaultID `json:"added_by"`
-		}
-	}
+	var report Report
 	if !hasRules {
 		return
 	} else if err := c.ownReport(nil, 0, &report); err != nil {

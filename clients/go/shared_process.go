@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -25,13 +24,13 @@ type sharedProcess struct {
 	waiting              map[int]chan response // a channel is closed if the output ends
 	written              chan struct{}         // closed when the latest request has been written
 	isReading, isGreeted bool
-	hasEnded, isRetired  bool
+	isRetired            bool
+	failure              error // why no more responses will come
 }
 
 var shared struct {
 	sync.Mutex
 	current *sharedProcess // it gets the new clusters
-	older   []string       // the programs that lack --shared
 }
 
 type request struct {
@@ -51,32 +50,14 @@ type response struct {
 	NeedsNewProcess bool `json:"needs_new_process"`
 }
 
-var (
-	errEnded     = errors.New("klamm ended unexpectedly, with all clusters of its process")
-	errNotShared = errors.New("the program lacks --shared")
-)
+var errEnded = errors.New("klamm ended unexpectedly, with all clusters of its process")
 
 // startCluster starts a cluster in the shared process if possible, and returns it with the function that stops it.
 func startCluster(ctx context.Context, program string, spec []byte, stopLimit time.Duration, ownProcess bool) (ready, func() error, error) {
-	shared.Lock()
-	isOlder := slices.Contains(shared.older, program)
-	shared.Unlock()
-	if ownProcess || isOlder || os.Getenv("KLAMM_OWN_PROCESS") == "1" || isInSynctestBubble() {
+	if ownProcess || os.Getenv("KLAMM_OWN_PROCESS") == "1" || isInSynctestBubble() {
 		return startInOwnProcess(ctx, program, spec, stopLimit)
 	}
-	cluster, stop, err := startInSharedProcess(ctx, program, spec, stopLimit)
-	if !errors.Is(err, errNotShared) {
-		return cluster, stop, err
-	}
-	if cluster, stop, err = startInOwnProcess(ctx, program, spec, stopLimit); err == nil {
-		shared.Lock()
-		defer shared.Unlock()
-		if !slices.Contains(shared.older, program) {
-			shared.older = append(shared.older, program)
-			warn("%s is older than this package, so each cluster needs a new process: upgrade it", program)
-		}
-	}
-	return cluster, stop, err
+	return startInSharedProcess(ctx, program, spec, stopLimit)
 }
 
 // isInSynctestBubble reports whether the caller runs inside testing/synctest. The channels of a bubble must not be
@@ -104,8 +85,6 @@ func startInSharedProcess(ctx context.Context, program string, spec []byte, stop
 		}
 		p.release(isUnfit)
 		switch {
-		case errors.Is(err, errNotShared):
-			return ready{}, nil, err
 		case isUnfit && ctx.Err() != nil:
 			return ready{}, nil, notReadyInTime(ctx)
 		case isUnfit && !isNew: // an earlier test has killed the process, or has other variables
@@ -173,7 +152,7 @@ func (p *sharedProcess) stop(id int, patience time.Duration) error {
 func (p *sharedProcess) call(ctx context.Context, r request) (response, error) {
 	responses := make(chan response, 1)
 	shared.Lock()
-	if p.hasEnded {
+	if p.failure != nil {
 		close(responses)
 	} else if p.waiting[r.ID] = responses; !p.isReading {
 		p.isReading = true
@@ -194,10 +173,7 @@ func (p *sharedProcess) call(ctx context.Context, r request) (response, error) {
 	}
 	shared.Lock()
 	defer shared.Unlock()
-	if !p.isGreeted {
-		return response{}, errNotShared
-	}
-	return response{}, errEnded
+	return response{}, p.failure
 }
 
 // send writes a request in the background, because a process that hangs does not read.
@@ -224,34 +200,26 @@ func (p *sharedProcess) read() {
 		isValid := err == nil && json.Unmarshal(line, &result) == nil
 		shared.Lock()
 		switch {
-		case !isValid || (!p.isGreeted && result.Version == ""):
-			p.hasEnded = true
+		case !isValid && p.isGreeted:
+			p.failure = errEnded
+		case !isValid:
+			p.failure = fmt.Errorf(`%s did not answer as "klamm embed --shared" does; it must be klamm %s`, p.program, Version)
+		case !p.isGreeted:
+			p.isGreeted, p.failure = true, checkVersion(p.program, result.Version)
+		case p.waiting[result.ID] != nil:
+			p.waiting[result.ID] <- result
+			delete(p.waiting, result.ID)
+		}
+		if p.failure != nil {
 			for _, responses := range p.waiting {
 				close(responses)
 			}
 			clear(p.waiting)
-		case !p.isGreeted:
-			if p.isGreeted = true; isBefore(result.Version, Version) {
-				warn("%s has version %s, but this package needs %s: upgrade it", p.program, result.Version, Version)
-			}
-		case p.waiting[result.ID] != nil:
-			p.waiting[result.ID] <- result
-			delete(p.waiting, result.ID)
 		}
 		isNeeded = len(p.waiting) > 0
 		p.isReading = isNeeded
 		shared.Unlock()
 	}
-}
-
-// isBefore compares two versions such as "0.10.1" by their first three numbers.
-func isBefore(version, other string) bool {
-	numbers := func(text string) []int {
-		parts := make([]int, 3)
-		_, _ = fmt.Sscanf(text, "%d.%d.%d", &parts[0], &parts[1], &parts[2])
-		return parts
-	}
-	return slices.Compare(numbers(version), numbers(other)) < 0
 }
 
 func environment(stopLimit time.Duration) map[string]string {

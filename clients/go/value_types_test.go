@@ -1,10 +1,6 @@
 package klamm_test
 
 import (
-	"io"
-	"net/http"
-	"net/http/httptest"
-	"strings"
 	"testing"
 	"time"
 
@@ -34,22 +30,4 @@ func TestTimesAndBytesInsideAValue(t *testing.T) {
 	equal(t, []byte(must(c.Records(ctx, "files"))[0].Value[5:]), []byte{2, 255, 6})
 	must(c.Produce(ctx, "plain", file))
 	equal(t, []int{found("files", file), found("plain", file)}, []int{1, 1})
-}
-
-func TestAnOlderKlammGetsNoTypes(t *testing.T) {
-	t.Parallel()
-	older := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		response := "[{}]"
-		if r.Method == http.MethodGet {
-			response = `{"bootstrap_servers": "127.0.0.1:1"}`
-		} else if strings.Contains(string(must(io.ReadAll(r.Body))), "types") {
-			w.WriteHeader(http.StatusBadRequest)
-			response = `{"error": "records has no argument 'types'; it takes topic"}`
-		}
-		must(io.WriteString(w, response))
-	}))
-	defer older.Close()
-	ctx := within(t, time.Minute)
-	query := klamm.Query{Where: klamm.Args{"value": klamm.Args{"at": time.Now()}}}
-	equal(t, len(must(must(klamm.Connect(ctx, older.URL)).FindRecords(ctx, "times", query))), 1)
 }

@@ -15,6 +15,7 @@ import sys
 import threading
 from typing import TYPE_CHECKING, Any, TextIO
 
+from klamm import __version__
 from klamm.system import processes
 from klamm.system.collector import collector_paused
 from klamm.system.text_files import MIB, read_line
@@ -30,7 +31,7 @@ The first line of the standard input has the options, as the JSON of `klamm star
 all ports are free ones, unless the options say otherwise. Variables that begin with KAFKA_ are ignored.
 
 The command prints one line of JSON: the addresses, the settings for clients and the URL of the controls, or
-{"error": ...}. The cluster ends when the standard input closes.
+{"error": ...}. Both have klamm's version. The cluster ends when the standard input closes.
 
 With --shared, each line is a request: {"id": 1, "start": OPTIONS} starts a cluster, and {"id": 1, "stop": true} stops
 it. The command first prints its version, and then responses with these ids. All clusters end when the input closes."""
@@ -85,7 +86,7 @@ def _serve_one(output: TextIO) -> int:
         try:
             host, ready = _start(parse_options(read_line(sys.stdin.buffer)), running)
         except START_ERRORS as error:
-            failure = describe_failure(error)
+            failure = describe_failure(error) | {"version": __version__}
             if isinstance(error, json.JSONDecodeError):
                 failure["error"] = "the first line of the standard input must be a JSON object, such as {}"
             print(json.dumps(failure), file=output)

@@ -14,6 +14,7 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm import __version__
 from klamm.control.declarations import CONTROLS
 from klamm.control.dispatch import describe, run_control
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, WARNINGS_HEADER, ControlError, Warned
@@ -150,7 +151,7 @@ class ControlPort:
 
     def _addresses(self) -> dict[str, Any]:
         """Describe the cluster to a program that attaches. By default the client settings name only the brokers."""
-        fields = self._cluster.addresses()
+        fields: dict[str, Any] = {**self._cluster.addresses(), "version": __version__}
         fields.pop("control", None)
         if self._prefix:
             fields |= self._cluster.private_fields

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
+from klamm import __version__
 from klamm.cli.main import main
 from tests.cli.http_calls import control
 
@@ -34,6 +35,7 @@ def test_a_protected_cluster_has_controls_for_its_program_alone(capsys):
         del producer
         assert [record["value"] for record in control(ready["control"], "records", topic="orders")] == ["tea"]
         assert {node["pid"] for node in ready["nodes"]} == {ready["nodes"][0]["pid"]} and len(ready["nodes"]) == 3
+        assert ready["version"] == __version__
         assert ":8081" not in ready["registry"]
         store = Path(ready["client_properties"]["ssl.truststore.location"])
         assert store.is_file()
@@ -64,14 +66,14 @@ def test_warnings_of_the_start_are_printed():
 )
 def test_an_error_is_the_line(line, cause):
     with embedded(line) as (process, ready):
-        assert list(ready) == ["error"] and cause in ready["error"]
+        assert ready["version"] == __version__ and cause in ready["error"]
         assert process.wait() == 1 and process.stderr.read() == b""
 
 
-def test_an_error_has_details_on_request():
-    with embedded('{"broker": 3}', KLAMM_ERROR_DETAILS="1") as (_, failure):
+def test_an_error_has_details():
+    with embedded('{"broker": 3}') as (_, failure):
         assert failure["unknown_option"] == "broker" and failure["options"][:2] == ["brokers", "controllers"]
-    with embedded('{"settings": {"no.such": 1}}', KLAMM_ERROR_DETAILS="1") as (_, failure):
+    with embedded('{"settings": {"no.such": 1}}') as (_, failure):
         assert failure["reason"].startswith("no.such: unknown")
         assert failure["error"] == f"the cluster did not start: {failure['reason']}"
 
@@ -95,4 +97,4 @@ def test_the_program_can_allow_a_longer_stop(tmp_path, flags, is_in_request, lim
 
 def test_an_invalid_stop_timeout_is_an_error():
     with embedded("{}", KLAMM_STOP_TIMEOUT_MS="1m") as (_, failure):
-        assert failure == {"error": "KLAMM_STOP_TIMEOUT_MS must be a whole number of milliseconds, not '1m'"}
+        assert failure["error"] == "KLAMM_STOP_TIMEOUT_MS must be a whole number of milliseconds, not '1m'"

@@ -52,17 +52,9 @@ def test_a_note_quotes_its_output_argument():
     assert entry["text"] == "It has crashed. Its last output: password=<hidden>"
 
 
-@pytest.mark.parametrize(
-    ("text", "has_ended", "is_reported"),
-    [
-        ("it is done", True, True),
-        ("it is done", False, False),
-        ("the application has ended without an error", False, True),
-    ],
-    ids=["argument", "other note", "released package"],
-)
-def test_a_note_says_that_the_application_has_ended(text, has_ended, is_reported):
+@pytest.mark.parametrize("has_ended", [True, False])
+def test_only_the_argument_of_a_note_says_that_the_application_has_ended(has_ended):
     with Cluster(topics=["t"]) as cluster:
-        cluster.note(text, has_ended=has_ended)
+        cluster.note("the application has ended without an error", has_ended=has_ended)
         cluster.note("no record has arrived", topic="t")
-        assert ("before it has connected" in cluster.report()["text"]) == is_reported
+        assert ("before it has connected" in cluster.report()["text"]) == has_ended

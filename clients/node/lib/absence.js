@@ -25,7 +25,7 @@ class AbsenceChecks {
   }
 
   /**
-   * Repeats a cluster's checks. It never rejects, and gives up if the cluster has an outage, has stopped, or is too old.
+   * Repeats a cluster's checks. It never rejects, and gives up if the cluster has an outage or has stopped.
    * @param {{ controlUrl: string }} cluster
    * @param {boolean} hasPassed False only makes the cluster forget them, so that a later test gets no warning for them.
    */

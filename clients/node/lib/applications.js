@@ -61,20 +61,16 @@ class Supervisor {
 
   /** Adds a line to the timeline, unless the cluster has stopped. The options are those of the `note` control. */
   async note(text, { output, ...options } = {}) {
-    const send = (keys) => this.#cluster.note(wellFormed(text), { ...options, ...keys });
-    await send({ output: output ? wellFormed(output) : undefined })
-      .catch((error) => error.status === 400 && send({ hasEnded: undefined })) // klamm 0.2 lacks output and hasEnded
-      .catch(() => {});
+    await this.#cluster.note(wellFormed(text), { ...options, output: output ? wellFormed(output) : undefined }).catch(() => {});
   }
 
-  /** Has the cluster hide the secrets in a command's name or output. If that fails, returns `fallback` or the reason. */
-  async redact(text, fallback) {
+  /** Has the cluster hide the secrets in a command's name or output. If that fails, returns `fallback`. */
+  async redact(text, fallback = "(omitted: the cluster could not hide its secrets)") {
     if (!text) return "";
     try {
       return (await this.#cluster.note(wellFormed(text), { isRecorded: false })).text;
-    } catch (error) {
-      if (error.status !== 400 && error.status !== 404) return fallback ?? "(omitted: the cluster could not hide its secrets)";
-      return fallback ?? "(omitted: klamm is older than this package, and cannot hide secrets: upgrade it)";
+    } catch {
+      return fallback;
     }
   }
 
@@ -83,7 +79,7 @@ class Supervisor {
     this.#lastStopMs = now();
   }
 
-  /** Resolves to a group that a consumer has left unasked since then, if any. Apache Kafka and an older klamm cannot tell. */
+  /** Resolves to a group that a consumer has left unasked since then, if any. Apache Kafka and a cluster that is down cannot tell. */
   async groupLeftUnasked(sinceMs, timeout) {
     const unaskedSince = Math.max(sinceMs, this.#lastStopMs);
     const events = await this.#cluster.events(undefined, { unaskedSince, timeout }).catch(() => []);

@@ -3,10 +3,10 @@
 "use strict";
 
 const net = require("node:net");
+const { checkVersion } = require("./version.js");
 const { parsed, toJson } = require("./wire.js");
 
 const RESPONSE_MS = 30_000; // after a control's own timeout
-const NEWER_ARGUMENTS = ["types", "checks_absence"]; // klamm 0.5 lacks these, and the controls work without them
 
 class ControlError extends Error {
   name = "ControlError";
@@ -22,8 +22,6 @@ async function post(url, name, body, signal) {
   const target = new URL(`${url}/control/${encodeURIComponent(name)}`);
   const { status, result, warnings, cause } = await exchange("POST", target, toJson(body), limitMs(body), signal);
   if (result === undefined) throw new Error(`${name} failed: klamm does not respond (${cause})`);
-  const lacking = status === 400 && NEWER_ARGUMENTS.find((key) => body[key] && result.error?.includes(`has no argument '${key}'`));
-  if (lacking) return post(url, name, { ...body, [lacking]: undefined }, signal);
   if (status !== 200) throw new ControlError(result.error, status, result.saw);
   return { result, warnings };
 }
@@ -35,11 +33,14 @@ async function describe(address) {
   if (!URL.canParse(url) || !url.startsWith("http://")) throw new TypeError("the control URL must be such as http://127.0.0.1:9080");
   const target = new URL(`${url}/cluster`);
   const { status, result, cause } = await exchange("GET", target, "", RESPONSE_MS);
-  if (result?.bootstrap_servers) return { ...result, control: url };
   const failure = `cannot attach to ${target.host}`;
+  if (result?.bootstrap_servers) {
+    checkVersion(`${failure}: its klamm`, result.version);
+    return { ...result, control: url };
+  }
   if (!status) throw new Error(`${failure}: no control port responds (${cause})`);
   if (result?.error && status !== 404) throw new ControlError(`${failure}: ${result.error}`, status);
-  throw new Error(`${failure}: it is not a control port, or its klamm is older than this package`);
+  throw new Error(`${failure}: it is not a control port`);
 }
 
 async function exchange(method, { host, hostname, port, pathname }, content, timeoutMs, signal) {

@@ -1,4 +1,4 @@
-// Starts a cluster with `klamm embed`: in the shared process if possible, and otherwise in its own.
+// Starts a cluster with `klamm embed`: in the shared process, or on request in its own.
 // @ts-nocheck: this file is older than the type check.
 "use strict";
 
@@ -9,6 +9,7 @@ const { version } = require("../package.json");
 const { command } = require("./command.js");
 const { sharedProcesses } = require("./shared-process.js");
 const { resolvesWithin } = require("./time.js");
+const { checkVersion } = require("./version.js");
 const { print } = require("./warnings.js");
 const { camelCaseText, parsed, toJson } = require("./wire.js");
 
@@ -23,26 +24,16 @@ async function embed(spec, timeoutMs, allowedStopMs, ownProcess) {
   const stopMs = Math.ceil(Math.min(Math.max(allowedStopMs, STOP_MS), 2 ** 31 - 1 - KILL_MS)); // the maximum of a timer
   const env = { ...environment(), KLAMM_STOP_TIMEOUT_MS: `${stopMs}` };
   const start = { words, options: toJson(spec), directory: workingDirectory(), env, timeoutMs, stopMs };
-  const [{ older }, key] = [sharedProcesses(), start.words.join("\0")];
-  if (ownProcess || process.env.KLAMM_OWN_PROCESS === "1" || older.has(key)) return inOwnProcess(start);
-  const shared = await inSharedProcess(start, key);
-  if (shared) return shared;
-  const own = await inOwnProcess(start);
-  if (!older.has(key)) print(`klamm: ${start.words[0]} is older than this package, so each cluster needs a new process: upgrade it`);
-  older.add(key);
-  return own;
+  return ownProcess || process.env.KLAMM_OWN_PROCESS === "1" ? inOwnProcess(start) : inSharedProcess(start);
 }
 
-/** Resolves to undefined if the program lacks `--shared`. */
-async function inSharedProcess(start, key) {
+async function inSharedProcess(start) {
+  const [[program], key] = [start.words, start.words.join("\0")];
   const { options, directory, env, timeoutMs } = start;
   const fields = `"start":${options},${JSON.stringify({ directory, environment: env }).slice(1, -1)}`;
   for (;;) {
     const { shared, id, isNew } = sharedProcesses().use(key, () => spawnEmbed(start, "--shared"));
     const response = await call(shared, id, fields, timeoutMs);
-    if (isNew && shared.version && isBefore(shared.version, version)) {
-      print(`klamm: ${start.words[0]} has version ${shared.version}, but this package needs ${version}: upgrade it`);
-    }
     if (response.ready) {
       const stop = async () => {
         const { isLate, hasEnded } = await call(shared, id, '"stop":true', start.stopMs + KILL_MS);
@@ -54,7 +45,8 @@ async function inSharedProcess(start, key) {
     const isUnfit = response.isLate || response.hasEnded || response.needs_new_process;
     await shared.release(isUnfit);
     if (response.isLate) throw new Error(notReady(timeoutMs));
-    if (!shared.version) return undefined;
+    if (shared.greeting === undefined) throw notKlamm(program, await shared.exited);
+    checkFirstLine(program, parsed(shared.greeting));
     // An earlier test may have killed the process, or had other variables.
     if (isNew || !isUnfit) throw notStarted(response);
   }
@@ -77,13 +69,10 @@ async function inOwnProcess(start) {
   const [[program], input, { timeoutMs }] = [start.words, `${start.options}\n`, start];
   const child = spawnEmbed(start);
   const ended = new Promise((resolve) => {
-    child.on("error", (error) => resolve(`cannot run ${program}: ${error.message}`));
-    child.on("close", (code, signal) => {
-      const how = signal ?? `status ${code}`;
-      resolve(`${program} ended with ${how} before the cluster was ready; it needs the command "klamm embed"`);
-    });
+    child.on("error", (error) => resolve(`cannot be run: ${error.message}`));
+    child.on("close", (code, signal) => resolve(`ended with ${signal ?? `status ${code}`}`));
   });
-  if (!child.pid) throw new Error(await ended);
+  if (!child.pid) throw notKlamm(program, await ended);
   const kill = () => [child.kill("SIGKILL"), child.stdin.destroy(), child.stdout.destroy()];
   const stop = async () => {
     child.ref();
@@ -100,9 +89,9 @@ async function inOwnProcess(start) {
         if ((text += piece).includes("\n")) resolve(parsed(text.split("\n")[0]));
       });
       child.stdout.setTimeout(timeoutMs, () => reject(new Error(notReady(timeoutMs))));
-      ended.then((cause) => reject(new Error(cause)));
+      ended.then((cause) => reject(notKlamm(program, cause)));
     });
-    if (!ready?.control && !ready?.error) throw new Error(`${program} did not print the line of "klamm embed"`);
+    checkFirstLine(program, ready); // first, because another version explains errors such as an unknown option
   } catch (error) {
     kill();
     await ended;
@@ -118,7 +107,7 @@ async function inOwnProcess(start) {
 }
 
 function spawnEmbed({ words: [program, ...first], directory, env }, ...flags) {
-  const options = { stdio: ["pipe", "pipe", "inherit"], cwd: directory, env: { ...env, KLAMM_ERROR_DETAILS: "1" }, windowsHide: true };
+  const options = { stdio: ["pipe", "pipe", "inherit"], cwd: directory, env, windowsHide: true };
   return /\.(cmd|bat)$/i.test(program)
     ? spawn([`"${program}"`, "embed", ...flags].join(" "), { ...options, shell: true })
     : spawn(program, [...first, "embed", ...flags], options);
@@ -139,17 +128,20 @@ function workingDirectory() {
   }
 }
 
-/** Compares two versions such as "0.10.1" by their first three numbers. */
-function isBefore(one, other) {
-  const padded = (text) => `${text.match(/\d+/g)?.slice(0, 3).map((number) => number.padStart(9, "0"))}`;
-  return padded(one) < padded(other);
+/** Throws unless the program's parsed first line is that of this package's klamm. */
+function checkFirstLine(program, line) {
+  if (!line) throw notKlamm(program, 'did not print the line of "klamm embed"');
+  checkVersion(program, line.version);
+}
+
+function notKlamm(program, fact) {
+  return new Error(`klamm did not start: ${program} ${fact}; it must be klamm ${version}`);
 }
 
 /** Returns the error for a failure response, with the options named as `start` takes them. */
 function notStarted({ error, reason, unknown_option: unknown, options }) {
   const keys = options && [...options.map(camelCaseText), "startTimeout", "ownProcess"].join(", ");
-  const plain = reason ?? error?.replace(/^the cluster did not start: /, ""); // klamm 0.2 sends no reason
-  const cause = keys ? `unknown key '${camelCaseText(unknown)}'; the keys are ${keys}` : plain;
+  const cause = keys ? `unknown key '${camelCaseText(unknown)}'; the keys are ${keys}` : (reason ?? error);
   return new Error(`klamm did not start: ${cause ?? "its process has ended unexpectedly"}`);
 }
 

@@ -32,7 +32,7 @@ async function matchingRecords(cluster, topic, { where, count, timeout, ...readi
       if (verdicts.get(id)) matching.push(record);
     }
     if (checksAbsence && matching.length > 0) {
-      await cluster.control("recheck", { topic, hasMatched: true }).catch(() => {}); // klamm 0.5 lacks this control
+      await cluster.control("recheck", { topic, hasMatched: true }); // the call was no check for absence after all
     }
     if (matching.length >= wanted) return matching;
     if (now() >= deadline) {

@@ -5,13 +5,12 @@
 "use strict";
 
 const vm = require("node:vm");
+const { version } = require("../package.json");
 const { parsed } = require("./wire.js");
 
 const KEY = Symbol.for(`klamm.processes ${__dirname}`);
 
 class SharedProcesses {
-  /** The commands that lack `--shared`. */
-  older = new Set();
   #current;
   #key;
 
@@ -27,11 +26,12 @@ class SharedProcesses {
 }
 
 class SharedProcess {
-  /** The version that the program has printed. */
-  version;
+  /** The program's first line, which has its version. */
+  greeting;
   isRetired = false;
   #child;
-  #exited;
+  /** Resolves to how the process has ended, such as "ended with status 2". */
+  exited;
   #hasEnded = false;
   #lastId = 0;
   #users = 0;
@@ -39,7 +39,10 @@ class SharedProcess {
 
   constructor(child) {
     this.#child = child;
-    this.#exited = new Promise((resolve) => child.on("error", resolve).on("exit", resolve));
+    this.exited = new Promise((resolve) => {
+      child.on("error", (error) => resolve(`cannot be run: ${error.message}`));
+      child.on("exit", (code, signal) => resolve(`ended with ${signal ?? `status ${code}`}`));
+    });
     if (!child.pid) {
       this.#hasEnded = this.isRetired = true;
       return;
@@ -74,7 +77,7 @@ class SharedProcess {
     this.#child.kill("SIGKILL");
     this.#child.stdin.destroy(); // the program can be a launcher
     this.#child.stdout.destroy();
-    await this.#exited;
+    await this.exited;
   }
 
   /** Resolves to the line with the response, or to undefined if the process has ended. */
@@ -98,9 +101,12 @@ class SharedProcess {
 
   #receive(line) {
     const response = parsed(line);
-    if (this.#hasEnded || !response) this.#end();
-    else if (this.version) this.settle(response.id, line);
-    else if (!(this.version = response.version)) this.#end();
+    if (this.#hasEnded) return;
+    if (this.greeting === undefined) {
+      this.greeting = line;
+      if (response?.version !== version) this.#end();
+    } else if (response) this.settle(response.id, line);
+    else this.#end();
   }
 
   #end() {

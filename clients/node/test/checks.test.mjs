@@ -270,22 +270,10 @@ test("a wait that outlives its cluster asks whether an await is missing", async 
   await Promise.all([...waits.map((wait) => assert.rejects(wait, /stopped during a control: is an await missing/)), own.stop()]);
 });
 
-test("a note is sent again without the arguments that klamm 0.2 refuses", async () => {
-  const notes = [];
-  const note = async (text, { output, hasEnded, isCause }) => {
-    if (output !== undefined || hasEnded !== undefined) throw Object.assign(new Error("no such argument"), { status: 400 });
-    notes.push([text, isCause]);
-  };
-  await new Supervisor({ note }).note("crashed", { isCause: true, output: "boom" });
-  await new Supervisor({ note }).note("ended", { hasEnded: true });
-  assert.deepEqual(notes, [["crashed", true], ["ended", undefined]]);
-});
-
-test("output that klamm 0.2 cannot redact is omitted with the reason", async () => {
-  const refusing = (status) => new Supervisor({ note: () => Promise.reject(Object.assign(new Error(), { status })) });
-  assert.match(await refusing(400).redact("boom"), /older than this package.*upgrade/);
-  assert.equal(await refusing(400).redact("boom", "a name"), "a name");
-  assert.doesNotMatch(await refusing(undefined).redact("boom"), /older|boom/);
+test("output that the cluster cannot redact is omitted", async () => {
+  const supervisor = new Supervisor({ note: () => Promise.reject(new Error()) });
+  assert.match(await supervisor.redact("boom"), /^\(omitted: /);
+  assert.equal(await supervisor.redact("boom", "a name"), "a name");
 });
 
 test("a failed connection is among the errors", async (t) => {

@@ -15,7 +15,8 @@ const manifest = require("../package.json");
 const platform = require("../lib/command.js").thisPlatform();
 const source = path.dirname(require.resolve("../package.json"));
 const root = `klamm-${manifest.version}-${platform}`;
-const fake = (name) => `#!/bin/sh\nread line\necho '{"error": "${name}"}'\n`;
+const VERSION = `"version": "${manifest.version}"`;
+const fake = (name) => `#!/bin/sh\necho '{${VERSION}}'\nread line\necho '{"id": 1, "error": "${name}"}'\n`;
 const FILES = { "python/bin/python3": fake("the archive"), klamm: "", "lib/a b.txt": "text".repeat(999) };
 
 /** A project with the package, and a tiny archive in the package of the platform. */
@@ -66,10 +67,12 @@ test("the variable comes first, then the archive, then PATH", async (t) => {
 test("a start that fails names the cause", async (t) => {
   const { write, failure } = project(t);
   const script = (text) => ({ KLAMM_EXECUTABLE: write("own", text) });
-  assert.match(await failure(script("#!/bin/sh\nexit 2")), /ended with status 2 before the cluster was ready/);
-  assert.match(await failure(script("#!/bin/sh\necho usage; read a; read b")), /did not print the line/);
-  assert.match(await failure(script("#!/bin/sh\nread a; read b"), { startTimeout: 50 }), /not ready after 50 ms/);
-  assert.match(await failure(script("#!/absent\n")), /cannot run .*own/);
+  for (const ownProcess of [false, true]) {
+    assert.match(await failure(script("#!/bin/sh\nexit 2"), { ownProcess }), /own ended with status 2; it must be klamm/);
+    assert.match(await failure(script("#!/bin/sh\necho usage; read a; read b"), { ownProcess }), /did not print the line/);
+    assert.match(await failure(script("#!/bin/sh\nread a; read b"), { ownProcess, startTimeout: 50 }), /not ready after 50 ms/);
+    assert.match(await failure(script("#!/absent\n"), { ownProcess }), /own cannot be run: /);
+  }
   assert.match(await failure(process.env, { broker: 3 }), /klamm did not start: unknown key 'broker'/);
   assert.match(await failure(process.env, { settings: { "no.such": 1 } }), /klamm did not start: no\.such: unknown/);
   assert.match(await failure(process.env, { startTimout: 5 }), /unknown key 'startTimout'.* dataDir, .* startTimeout/);
@@ -78,10 +81,10 @@ test("a start that fails names the cause", async (t) => {
 test("a longer startTimeout allows a longer stop", async (t) => {
   const { write, failure } = project(t);
   const script = `#!/bin/sh
-[ $2 ] && echo '{"version": "9"}'
+[ $2 ] && echo '{${VERSION}}'
 read line
 limit=$(echo "$line" | grep -o 'KLAMM_STOP_TIMEOUT_MS":"[0-9]*' | tr -dc 0-9)
-echo "{\\"id\\": 1, \\"error\\": \\"\${limit:-$KLAMM_STOP_TIMEOUT_MS} ms\\"}"`;
+echo '{${VERSION}, '"\\"id\\": 1, \\"error\\": \\"\${limit:-$KLAMM_STOP_TIMEOUT_MS} ms\\"}"`;
   const variables = { KLAMM_EXECUTABLE: write("own", script) };
   assert.match(await failure(variables), /start: 30000 ms/);
   for (const ownProcess of [false, true]) assert.match(await failure(variables, { startTimeout: 90_000.5, ownProcess }), /start: 90001 ms/);

@@ -1,7 +1,10 @@
 // Clusters share one process, and other processes can attach to them. These tests change the environment.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
+import { once } from "node:events";
 import fs from "node:fs";
+import { createServer } from "node:http";
+import { createRequire } from "node:module";
 import os from "node:os";
 import path from "node:path";
 import { test } from "node:test";
@@ -26,13 +29,6 @@ function folder(t) {
   const made = fs.mkdtempSync(path.join(os.tmpdir(), "klamm-test-"));
   t.after(() => fs.rmSync(made, { recursive: true }));
   return made;
-}
-
-/** Makes a shell script the program, in which $klamm is the real one. */
-function useScript(t, text) {
-  const script = path.join(folder(t), "klamm");
-  fs.writeFileSync(script, `#!/bin/sh\nklamm='${process.env.KLAMM_EXECUTABLE}'\n${text}`, { mode: 0o755 });
-  setVariable(t, "KLAMM_EXECUTABLE", script);
 }
 
 function standardError(t) {
@@ -99,18 +95,21 @@ test("a start that times out leaves the others running", async (t) => {
   await other.reset();
 });
 
-test("a program without --shared works, with one warning", async (t) => {
-  useScript(t, '[ $# = 1 ] || exit 2; exec "$klamm" "$@"');
-  const printed = standardError(t);
-  assert.notEqual(pid(await started(t)), pid(await started(t)));
-  assert.equal(printed().match(/is older than this package/g).length, 1);
-});
-
-test("a program with an older version works, with a warning", async (t) => {
-  useScript(t, `echo '{"version": "0.1.10"}'; exec "$klamm" "$@"`);
-  const printed = standardError(t);
-  await started(t);
-  assert.match(printed(), /has version 0\.1\.10, but this package needs/);
+test("a klamm of another version is refused", async (t) => {
+  const { version } = createRequire(import.meta.url)("../package.json");
+  const [script, server] = [path.join(folder(t), "klamm"), createServer().listen(0, "127.0.0.1")];
+  t.after(() => server.close());
+  await once(server, "listening");
+  setVariable(t, "KLAMM_EXECUTABLE", script);
+  for (const other of ["0.1.10", "99.0.0", undefined]) {
+    const line = JSON.stringify({ version: other, control: "http://127.0.0.1:1", bootstrap_servers: "127.0.0.1:1" });
+    const fact = other ? `has version ${other}` : "does not report its version";
+    const message = new RegExp(`klamm ${fact}, but this package needs klamm ${version}: install that version`);
+    fs.writeFileSync(script, `#!/bin/sh\necho '${line}'; while read line; do :; done`, { mode: 0o755 });
+    for (const ownProcess of [false, true]) await assert.rejects(start({ ownProcess }), message);
+    server.once("request", (_, response) => response.end(line));
+    await assert.rejects(attach(`127.0.0.1:${server.address().port}`), message);
+  }
 });
 
 test("an attached cluster has the controls, and keeps running without its rules", async (t) => {

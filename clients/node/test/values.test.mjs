@@ -1,10 +1,7 @@
 // Dates and bytes inside keys and values.
 import assert from "node:assert/strict";
-import { once } from "node:events";
-import { createServer } from "node:http";
-import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
-import { attach, start } from "klamm";
+import { start } from "klamm";
 
 const schemas = [
   { subject: "avro-value", schema: { type: "record", name: "File", fields: [{ name: "data", type: ["null", "string", "bytes"] }] } },
@@ -36,17 +33,4 @@ test("a malformed list of types is refused", async () => {
   for (const types of [[], { times: "now" }, { bytes: ["?"] }]) {
     await assert.rejects(cluster.control("produce", { topic: "plain", value: "tea", types }), { status: 400 });
   }
-});
-
-test("an older klamm gets no types", async (t) => {
-  const older = createServer(async (request, response) => {
-    const hasTypes = (await text(request)).includes("types");
-    const result = request.method === "GET" ? { bootstrap_servers: "127.0.0.1:1" } : [];
-    response.statusCode = hasTypes ? 400 : 200;
-    response.end(JSON.stringify(hasTypes ? { error: "records has no argument 'types'; it takes topic" } : result));
-  }).listen(0, "127.0.0.1");
-  await once(older, "listening");
-  const attached = await attach(`127.0.0.1:${older.address().port}`);
-  t.after(() => attached.stop().finally(() => older.close()));
-  assert.deepEqual(await attached.records("times", { where: { value: { at: new Date() } }, count: 0 }), []);
 });

@@ -228,8 +228,6 @@ async def note(
         if text.startswith(_STOPPED):  # the application had ended, so the timeline needs no line for its stop
             timeline.follow_applications(text, has_ended=False)
         return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": text}
-    # An adapter for version 0.2 of the Java, Node and Go packages, which send this phrase instead of `has_ended`.
-    has_ended |= text.endswith(_ENDED.lstrip())
     timeline.follow_applications(redact(text[:_TEXT_MAX]), has_ended=has_ended)
     ending = timeline.ended_text() if topic else ""
     if output and output.strip():

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import os
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm import __version__
 from klamm.control.errors import ClusterError
 from klamm.launch.runner import NO_LIMIT_S
 from klamm.launch.spec import ClusterSpec, UnknownOptionError
@@ -31,10 +31,7 @@ def parse_options(text: str | bytes) -> ClusterSpec:
 
 
 def parse_stop_timeout(environ: Mapping[str, str]) -> float | None:
-    """Return the seconds that the program allows for a clean stop, if it names them. Raises ValueError.
-
-    This is a variable and not an option, because klamm 0.2 refuses unknown options.
-    """
+    """Return the seconds that the program allows for a clean stop, if it names them. Raises ValueError."""
     if not (text := environ.get("KLAMM_STOP_TIMEOUT_MS")):
         return None
     if not text.isdecimal():
@@ -43,13 +40,7 @@ def parse_stop_timeout(environ: Mapping[str, str]) -> float | None:
 
 
 def describe_failure(error: Exception) -> dict[str, Any]:
-    """Return the response for one of `START_ERRORS`.
-
-    With KLAMM_ERROR_DETAILS=1, further keys let a program word its own message. They are not the default, because a
-    program written for klamm 0.2 may compare the whole response.
-    """
-    if os.environ.get("KLAMM_ERROR_DETAILS") != "1":
-        return {"error": str(error)}
+    """Return the response for one of `START_ERRORS`. The keys beside `error` let a program word its own message."""
     if isinstance(error, UnknownOptionError):
         return {"error": str(error), "unknown_option": error.name, "options": ClusterSpec._fields}
     if isinstance(error, ClusterError) and error.reason:
@@ -58,10 +49,12 @@ def describe_failure(error: Exception) -> dict[str, Any]:
 
 
 def open_to_program(host: ClusterThread) -> dict[str, Any]:
-    """Open a started cluster's private control port. Return its URL, the addresses and the client settings."""
+    """Open a started cluster's private control port. Return its URL, the addresses, the client settings and
+    klamm's version.
+    """
     ready = host.ready()
     private = _client_settings(host, ready["bootstrap_servers"])
-    return {**ready, "control": host.open_private_port(fields=private), **private}
+    return {**ready, "version": __version__, "control": host.open_private_port(fields=private), **private}
 
 
 def _client_settings(host: ClusterThread, servers: str) -> dict[str, dict[str, str]]:

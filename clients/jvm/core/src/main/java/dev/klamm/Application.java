@@ -119,7 +119,7 @@ public final class Application implements AutoCloseable {
         stop(timeout);
         supervisor.starting(this);
         // The cluster recognizes more secrets than Command does.
-        name = supervisor.redact(name, reason -> name);
+        name = supervisor.redact(name, name);
         supervisor.note(name + " starts");
         Launch started = newLaunch.get();
         launch = started;

@@ -48,10 +48,11 @@ final class Attachment implements Host {
         }
         Map<String, Object> result = body.startsWith("{") ? Json.object(Json.parse(body)) : Map.of();
         if (result.containsKey("bootstrap_servers")) {
+            Executable.checkVersion(failure + "its klamm", result);
             return result;
         }
         throw new KlammException(failure + (result.containsKey("error") && status != 404 ? result.get("error")
-                : "it is not a control port, or its klamm is older than this package"));
+                : "it is not a control port"));
     }
 
     @Override

@@ -64,11 +64,10 @@ final class Child implements Host {
         try {
             String line = firstLine.get(options.startTimeout.toMillis(), MILLISECONDS);
             if (line == null || !line.startsWith("{")) {
-                String cause = line != null ? line : lastError.get(patience.toSeconds(), SECONDS);
-                throw new KlammException(program + " did not start a cluster; it must be klamm " + Executable.version()
-                        + " or later" + (cause.isEmpty() ? "" : ". It printed: " + cause));
+                throw notKlamm(program, line != null ? line : lastError.get(patience.toSeconds(), SECONDS));
             }
             Map<String, Object> result = Json.object(Json.parse(line));
+            Executable.checkVersion(program, result); // first, because it explains errors such as an unknown option
             if (result.containsKey("error")) {
                 throw new KlammException(Json.string(result, "error"));
             }
@@ -78,6 +77,12 @@ final class Child implements Host {
         } catch (ExecutionException error) {
             throw new KlammException("cannot read the output of klamm", error.getCause());
         }
+    }
+
+    /** Returns the exception for a program that has not answered as `klamm embed` does. */
+    static KlammException notKlamm(String program, String printed) {
+        return new KlammException(program + " did not start a cluster; it must be klamm " + Executable.version()
+                + (printed.isEmpty() ? "" : ". It printed: " + printed));
     }
 
     /** Returns the exception for a startup that has timed out or was interrupted, and restores the interrupt flag. */

@@ -53,7 +53,7 @@ final class CommandLaunch extends Launch {
     }
 
     String lastLines() {
-        String end = supervisor.redact(outputEnd(), reason -> "(omitted: " + reason + ")");
+        String end = supervisor.redact(outputEnd(), "(omitted: the cluster could not hide its secrets)");
         List<String> lines = end.lines().toList();
         return String.join("\n", lines.subList(Math.max(lines.size() - SHOWN_LINES, 0), lines.size()));
     }
@@ -119,7 +119,7 @@ final class CommandLaunch extends Launch {
         if (isFailed) {
             return new ApplicationException(text);
         }
-        doubt = supervisor.redact(reason, why -> "(omitted)") + "\n" + text;
+        doubt = supervisor.redact(reason, "(omitted)") + "\n" + text;
         return null;
     }
 

@@ -408,14 +408,7 @@ public abstract class Controls {
     void noteApplication(String text, boolean isCause, String output, boolean hasEnded) {
         String line = Json.wellFormed(text);
         String printed = output.isEmpty() ? null : Json.wellFormed(output);
-        try {
-            call("note", "text", line, "is_cause", isCause, "output", printed, "has_ended", hasEnded ? true : null);
-        } catch (ControlException refused) {
-            if (refused.status() != 400) {
-                throw refused;
-            }
-            call("note", "text", line, "is_cause", isCause); // klamm 0.2 lacks output and has_ended
-        }
+        call("note", "text", line, "is_cause", isCause, "output", printed, "has_ended", hasEnded ? true : null);
     }
 
     List<String> groupsLeftUnasked(long sinceMs) {
@@ -632,12 +625,6 @@ public abstract class Controls {
             applied(name, arguments, result);
             return result;
         } catch (ControlException error) {
-            for (String newer : List.of("types", "checks_absence")) { // klamm 0.5 lacks these
-                Map<String, Object> rest = new LinkedHashMap<>(arguments);
-                if (rest.remove(newer) != null && ("" + error.getMessage()).contains("no argument '" + newer + "'")) {
-                    return send(name, rest, onWarning);
-                }
-            }
             if (error.status() == HttpURLConnection.HTTP_CLIENT_TIMEOUT) {
                 applied(name, arguments, null);
             }

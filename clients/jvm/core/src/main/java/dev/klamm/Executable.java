@@ -79,6 +79,17 @@ final class Executable {
         }
     }
 
+    /** Throws KlammException unless a program or cluster has reported the version of this package. */
+    static void checkVersion(String subject, Map<String, Object> response) {
+        Object reported = response.get("version");
+        if (!version().equals(reported)) {
+            throw new KlammException(subject
+                    + (reported == null ? " does not report its version" : " has version " + reported)
+                    + ", but this package needs klamm " + version()
+                    + ": install that version, or change the package's version to match");
+        }
+    }
+
     private static String platform() {
         String system = System.getProperty("os.name").toLowerCase(Locale.ROOT).replace("mac os x", "macos");
         String processor = System.getProperty("os.arch").replace("amd64", "x86_64").replace("aarch64", "arm64");

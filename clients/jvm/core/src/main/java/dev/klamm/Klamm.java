@@ -309,7 +309,7 @@ public class Klamm extends Controls implements AutoCloseable {
                 Supervisor.interruptibly(() -> within(RECHECK_TIMEOUT).send("recheck", arguments, onWarning), outcome);
             }
         } catch (RuntimeException unavailable) {
-            // The cluster has stopped, has an outage, or is older than this package.
+            // The cluster has stopped, or has an outage.
         }
     }
 

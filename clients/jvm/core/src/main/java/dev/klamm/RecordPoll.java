@@ -73,11 +73,7 @@ final class RecordPoll {
     }
 
     private void withdrawAbsenceCheck() {
-        try {
-            controls.call("recheck", "topic", Json.string(reading, "topic"), "has_matched", true);
-        } catch (ControlException unknown) {
-            // klamm 0.5 lacks this control.
-        }
+        controls.call("recheck", "topic", Json.string(reading, "topic"), "has_matched", true);
     }
 
     private void warnOnce(String text) {

@@ -3,9 +3,9 @@ package dev.klamm;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
+import java.io.BufferedReader;
 import java.io.IOException;
 import java.time.Duration;
-import java.util.Arrays;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
@@ -14,6 +14,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
 import java.util.concurrent.TimeoutException;
 
 /**
@@ -26,8 +27,6 @@ import java.util.concurrent.TimeoutException;
 final class SharedProcess {
     /** Stands for the response of a process that has ended. */
     private static final Map<String, Object> ENDED = Map.of("error", "klamm's process has ended unexpectedly");
-    /** The commands that lack --shared. */
-    private static final Set<List<String>> OLDER = ConcurrentHashMap.newKeySet();
 
     /** The process that gets the new clusters. The class's lock guards it, KEEPERS and each process's users. */
     private static SharedProcess current;
@@ -36,9 +35,11 @@ final class SharedProcess {
 
     private final List<String> command;
     private final Process process;
+    private final Future<String> lastError;
     private final Map<Long, CompletableFuture<Map<String, Object>>> waiting = new ConcurrentHashMap<>();
     private CompletableFuture<Void> written = CompletableFuture.completedFuture(null);
-    private volatile boolean isGreeted;
+    /** Why the program cannot serve this package, or null. */
+    private volatile KlammException refusal;
     private volatile boolean hasEnded;
     private long lastId;
     private int users;
@@ -63,27 +64,16 @@ final class SharedProcess {
     private SharedProcess(List<String> command) {
         this.command = command;
         process = Child.spawn(command, Map.of(), "embed", "--shared");
-        Child.inBackground(() -> Child.passOnErrors(process));
+        lastError = Child.inBackground(() -> Child.passOnErrors(process));
         Child.inBackground(this::read);
     }
 
-    /** Starts a cluster in the shared process if possible, and otherwise in its own. */
+    /** Starts a cluster in the shared process, unless the environment asks for a process of its own. */
     static Host start(List<String> command, Options options, Map<String, String> environment) {
-        if (OLDER.contains(command) || "1".equals(environment.get("KLAMM_OWN_PROCESS"))) {
-            return new Child(command, options);
-        }
-        Host host = startShared(command, options);
-        if (host == null) {
-            host = new Child(command, options);
-            if (OLDER.add(command)) {
-                Warnings.print(command.get(0) + " is older than this package, so each cluster needs a new process: "
-                        + "upgrade it");
-            }
-        }
-        return host;
+        boolean isOwn = "1".equals(environment.get("KLAMM_OWN_PROCESS"));
+        return isOwn ? new Child(command, options) : startShared(command, options);
     }
 
-    /** Returns null if the program lacks --shared. */
     private static Host startShared(List<String> command, Options options) {
         String fields = "\"start\":" + Json.write(options.fields)
                 + ",\"environment\":" + Json.write(Child.variables(options));
@@ -105,8 +95,8 @@ final class SharedProcess {
             }
             boolean isUnfit = response == ENDED || response.containsKey("needs_new_process");
             shared.release(isUnfit);
-            if (!shared.isGreeted) {
-                return null;
+            if (shared.refusal != null) {
+                throw new KlammException(shared.refusal.getMessage()); // with the caller's stack trace
             }
             if (id == 1 || !isUnfit) { // otherwise an earlier test may have killed the process
                 throw new KlammException(Json.string(response, "error"));
@@ -207,17 +197,18 @@ final class SharedProcess {
         }, writing -> Child.inBackground(Executors.callable(writing)));
     }
 
-    private Void read() throws IOException {
+    private Void read() throws IOException, InterruptedException, ExecutionException {
         try {
-            for (String line; (line = process.inputReader(UTF_8).readLine()) != null && line.startsWith("{");) {
+            BufferedReader output = process.inputReader(UTF_8);
+            checkGreeting(output.readLine());
+            for (String line; (line = output.readLine()) != null && line.startsWith("{");) {
                 Map<String, Object> response = Json.object(Json.parse(line));
-                if (!isGreeted && !greet(Json.string(response, "version"))) {
-                    break;
-                }
                 if (response.get("id") instanceof Long id) {
                     waiting.getOrDefault(id, new CompletableFuture<>()).complete(response);
                 }
             }
+        } catch (KlammException error) {
+            refusal = error;
         } finally {
             hasEnded = true;
             waiting.values().forEach(future -> future.complete(ENDED));
@@ -225,17 +216,11 @@ final class SharedProcess {
         return null;
     }
 
-    private boolean greet(String version) {
-        if (version != null && Arrays.compare(numbers(version), numbers(Executable.version())) < 0) {
-            Warnings.print(command.get(0) + " has version " + version + ", but this package needs "
-                    + Executable.version() + ": upgrade it");
+    /** Throws KlammException unless the program's first line has the version of this package. */
+    private void checkGreeting(String line) throws InterruptedException, ExecutionException {
+        if (line == null || !line.startsWith("{")) {
+            throw Child.notKlamm(command.get(0), line != null ? line : lastError.get());
         }
-        isGreeted = version != null;
-        return isGreeted;
-    }
-
-    private static int[] numbers(String version) {
-        return Arrays.stream(version.split("\\D+")).filter(part -> !part.isEmpty()).limit(3)
-                .mapToInt(Integer::parseInt).toArray();
+        Executable.checkVersion(command.get(0), Json.object(Json.parse(line)));
     }
 }

@@ -12,7 +12,6 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutionException;
 import java.util.function.Supplier;
-import java.util.function.UnaryOperator;
 import java.util.stream.Collectors;
 
 /** Keeps a cluster's applications, and ends the test's waits when one of them crashes. */
@@ -60,7 +59,7 @@ final class Supervisor {
 
     /** Keeps later timeouts from naming an application that had ended by itself. The timeline gets no line. */
     void dismiss(String name) {
-        redact("the test stops " + name, reason -> "");
+        redact("the test stops " + name, "");
     }
 
     private void note(String text, boolean isCause, String output, boolean hasEnded) {
@@ -71,15 +70,12 @@ final class Supervisor {
         }
     }
 
-    /** Has the cluster hide the secrets in a command's name or output. If it cannot, `fallback` gets the reason. */
-    String redact(String text, UnaryOperator<String> fallback) {
+    /** Has the cluster hide the secrets in a command's name or output. If it cannot, returns `fallback`. */
+    String redact(String text, String fallback) {
         try {
             return text.isEmpty() ? "" : controls.redact(text);
         } catch (KlammException | IllegalStateException error) {
-            boolean isOlder = error instanceof ControlException refused && List.of(400, 404).contains(refused.status());
-            return fallback.apply(isOlder
-                    ? "klamm is older than this package, and cannot hide secrets: upgrade it"
-                    : "the cluster could not hide its secrets");
+            return fallback;
         }
     }
 
@@ -93,7 +89,7 @@ final class Supervisor {
         try {
             return controls.within(timeout).groupsLeftUnasked(Math.max(sinceMs, lastStopMs));
         } catch (KlammException | IllegalStateException error) {
-            return List.of(); // Apache Kafka, an older klamm and a stopped cluster cannot tell
+            return List.of(); // Apache Kafka and a cluster that is down cannot tell
         }
     }
 

@@ -12,12 +12,8 @@ import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import com.fasterxml.jackson.databind.PropertyNamingStrategies;
 import com.fasterxml.jackson.databind.annotation.JsonNaming;
-import com.sun.net.httpserver.HttpServer;
 import dev.klamm.junit.KlammExtension;
-import java.io.IOException;
 import java.math.BigDecimal;
-import java.net.InetSocketAddress;
-import java.net.URI;
 import java.net.URL;
 import java.net.URLClassLoader;
 import java.time.Instant;
@@ -166,25 +162,5 @@ class JacksonTest {
         klamm.decodedRecords("files").forEach(row -> assertEquals(Map.of("data", "\u00ff"), row.get("value")));
         var where = Map.of("value", Map.of("data", new byte[] {-1}));
         assertEquals(2, klamm.records(RecordQuery.of("files").where(where)).size());
-    }
-
-    @Test
-    void anOlderKlammGetsNoTypes() throws IOException {
-        HttpServer older = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
-        older.createContext("/", exchange -> {
-            boolean hasTypes = new String(exchange.getRequestBody().readAllBytes(), UTF_8).contains("types");
-            String response = hasTypes ? "{\"error\": \"records has no argument 'types'; it takes topic\"}" : "[]";
-            exchange.sendResponseHeaders(hasTypes ? 400 : 200, response.length());
-            exchange.getResponseBody().write(response.getBytes(UTF_8));
-            exchange.close();
-        });
-        older.start();
-        try {
-            Controls controls = Controls.at(URI.create("http://127.0.0.1:" + older.getAddress().getPort()));
-            var where = Map.of("value", Map.of("at", NOON));
-            assertEquals(List.of(), controls.records(RecordQuery.of("times").where(where).count(0)));
-        } finally {
-            older.stop(0);
-        }
     }
 }

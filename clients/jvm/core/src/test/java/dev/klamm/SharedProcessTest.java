@@ -52,11 +52,6 @@ class SharedProcessTest {
         return pidOfNew(command, new Options(), Map.of());
     }
 
-    /** Returns the command of a shell script in which $0 is the real program. */
-    private static List<String> script(String text) {
-        return List.of("sh", "-c", text, KLAMM.get(0));
-    }
-
     private static void assertFails(String part, Runnable work) {
         String message = assertThrows(KlammException.class, work::run).getMessage();
         assertTrue(message.contains(part), message);
@@ -123,15 +118,6 @@ class SharedProcessTest {
             assertFails("within 0.001 s", () -> Klamm.start(impatient));
             other.reset();
         }
-    }
-
-    @Test
-    void anOlderProgramWorksWithAWarning() {
-        List<String> withoutFlag = script("[ $# = 1 ] || exit 2; exec \"$0\" \"$@\"");
-        String printed = printedBy(() -> assertNotEquals(pidOfNew(withoutFlag), pidOfNew(withoutFlag)));
-        assertEquals(1, printed.lines().filter(line -> line.contains("is older than this package")).count());
-        printed = printedBy(() -> pidOfNew(script("echo '{\"version\": \"0.1.10\"}'; exec \"$0\" \"$@\"")));
-        assertTrue(printed.contains("has version 0.1.10, but this package needs"), printed);
     }
 
     @Test

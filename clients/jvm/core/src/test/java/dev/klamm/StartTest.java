@@ -5,8 +5,11 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.sun.net.httpserver.HttpServer;
 import java.io.IOException;
+import java.net.InetSocketAddress;
 import java.net.Socket;
+import java.net.URI;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -61,9 +64,38 @@ class StartTest {
     }
 
     @Test
-    void anOlderKlammIsExplained() {
-        List<String> older = List.of("sh", "-c", "echo unknown command $0 >&2; exit 2");
-        assertFails("or later. It printed: unknown command embed", () -> new Child(older, new Options()));
+    void aProgramThatIsNotKlammIsExplained() {
+        List<String> other = List.of("sh", "-c", "echo unknown command $0 >&2; exit 2");
+        String message = "it must be klamm " + Executable.version() + ". It printed: unknown command embed";
+        assertFails(message, () -> new Child(other, new Options()));
+        assertFails(message, () -> SharedProcess.start(other, new Options(), Map.of()));
+    }
+
+    @Test
+    void anotherVersionIsRefused() throws IOException {
+        assertRefused("\"version\": \"0.1.10\", ", "has version 0.1.10");
+        assertRefused("\"version\": \"99.0.0\", ", "has version 99.0.0");
+        assertRefused("", "does not report its version");
+    }
+
+    private static void assertRefused(String field, String fact) throws IOException {
+        String line = "{" + field + "\"bootstrap_servers\": \"127.0.0.1:1\"}";
+        String message = fact + ", but this package needs klamm " + Executable.version() + ": install that version";
+        List<String> other = List.of("sh", "-c", "echo '" + line + "'; while read line; do :; done");
+        assertFails(message, () -> new Child(other, new Options()));
+        assertFails(message, () -> SharedProcess.start(other, new Options(), Map.of()));
+        HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
+        server.createContext("/", exchange -> {
+            exchange.sendResponseHeaders(200, line.length());
+            exchange.getResponseBody().write(line.getBytes(UTF_8));
+            exchange.close();
+        });
+        server.start();
+        try {
+            assertFails(message, () -> Klamm.attach(URI.create("http://127.0.0.1:" + server.getAddress().getPort())));
+        } finally {
+            server.stop(0);
+        }
     }
 
     @Test
@@ -88,11 +120,11 @@ class StartTest {
     @Test
     void aLongerStartTimeoutAllowsALongerStop() {
         List<String> echo = List.of("sh", "-c", """
-                [ $1 ] && echo '{"version": "9"}'
+                [ $1 ] && echo '{"version": "VERSION"}'
                 read line
                 limit=$(echo "$line" | grep -o 'KLAMM_STOP_TIMEOUT_MS":"[0-9]*' | tr -dc 0-9)
-                printf '{"id": 1, "error": "%s ms"}\\n' "${limit:-$KLAMM_STOP_TIMEOUT_MS}"
-                """);
+                printf '{"version": "VERSION", "id": 1, "error": "%s ms"}\\n' "${limit:-$KLAMM_STOP_TIMEOUT_MS}"
+                """.replace("VERSION", Executable.version()));
         Options patient = new Options().startTimeout(Duration.ofSeconds(90)).brokers(1);
         assertFails("30000 ms", () -> new Child(echo, new Options()));
         assertFails("90000 ms", () -> new Child(echo, patient));

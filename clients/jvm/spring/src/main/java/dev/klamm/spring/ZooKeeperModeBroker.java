@@ -98,15 +98,10 @@ public class ZooKeeperModeBroker extends KlammBroker {
         try {
             of(this).node(brokers(of(this)).get(index).id(), action);
         } catch (ControlException error) {
-            if (!hasWantedState(error.saw(), error.getMessage())) {
+            if (!error.saw().containsKey("is_running")) { // otherwise the broker already has the wanted state
                 throw error;
             }
         }
-    }
-
-    /** Returns whether `node` has failed only because it had nothing to do. klamm 0.2 says so only in its message. */
-    static boolean hasWantedState(Map<String, Object> saw, String message) {
-        return saw.containsKey("is_running") || message.matches(".*node \\d+ is (already|not) running");
     }
 
     public int getZkPort() {

@@ -101,10 +101,6 @@ class KlammBrokerTest {
         } finally {
             broker.destroy();
         }
-        // The errors of klamm 0.2 have only a message.
-        assertTrue(ZooKeeperModeBroker.hasWantedState(Map.of(), "node 0 is already running"));
-        assertTrue(ZooKeeperModeBroker.hasWantedState(Map.of(), "node 12 is not running"));
-        assertFalse(ZooKeeperModeBroker.hasWantedState(Map.of(), "node timed out after 10 s"));
     }
 
     @Test
