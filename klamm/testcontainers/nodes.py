@@ -34,7 +34,7 @@ INITIAL_CONTROLLERS: Final = "klamm initial controllers"
 """The key in a node's variables for the voters of a new dynamic quorum."""
 _QUORUM_CHECK_S: Final = 0.1
 _COLLECTION_DELAY_S: Final = 1.0
-_FINDINGS: Final = ("causes", "observations", "errors", "other_errors", "warnings")
+_FINDINGS: Final = ("causes", "observations", "errors", "warnings")
 """The parts of a report that make it worth printing."""
 _REPORT_TIMEOUT_S: Final = 2
 _WRITERS: Final = WeakKeyDictionary[threading.Thread, Callable[[bytes], None]]()
