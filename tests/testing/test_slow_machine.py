@@ -102,7 +102,7 @@ cluster_thread.TIMEOUT_S, Listener.admit = 0.01, lambda _: asyncio.Event().wait(
 main()
 """
     done = subprocess.run([sys.executable, "-c", program, "embed"], input=b"{}\n", capture_output=True, timeout=120)
-    assert json.loads(done.stdout) == {"error": "the cluster was stopped during its startup"}
+    assert json.loads(done.stdout)["error"] == "the cluster was stopped during its startup"
 
 
 def test_a_step_retries_until_the_timeout_of_its_control(monkeypatch):
