@@ -24,7 +24,7 @@ def blocking(cluster: Cluster) -> None:
     cluster.fault("drop", topik="orders")  # type: ignore[call-arg]
     cluster.wait(group="billing", records=3)  # type: ignore[call-overload]
     cluster.compact("orders")["removed"]  # type: ignore[typeddict-item]
-    cluster.restore(1)["text"]  # type: ignore[typeddict-item]
+    cluster.restore(1)["rejoined"]  # type: ignore[typeddict-item]
     cluster.reset(keep=["user"])  # type: ignore[list-item]
     cluster.node(1, "freeze")  # type: ignore[arg-type]
 
