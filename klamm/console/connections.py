@@ -11,6 +11,7 @@ from klamm.console.peers import left_out
 from klamm.coordinators.groups.waiting_members import WaitingGroup, waiting_groups
 from klamm.kproto import apis
 from klamm.server.handlers.api_versions import client_software
+from klamm.system.humanize import counted
 
 if TYPE_CHECKING:
     from klamm.console.parameters import Parameters
@@ -132,7 +133,7 @@ class Connections:
         if api_key == apis.FETCH and request is not None:
             count = len(self._broker.fetch_sessions.partitions(request.session_id))
             count = count or sum(len(topic.partitions) for topic in request.topics)
-            return f"new records in {count} partition{'' if count == 1 else 's'}, up to {request.max_wait_ms} ms" + (
+            return f"new records in {counted(count, 'partition')}, up to {request.max_wait_ms} ms" + (
                 f" or until there are {request.min_bytes:,} bytes" if request.min_bytes > 1 else ""
             )
         if api_key == apis.PRODUCE:

@@ -19,6 +19,7 @@ from klamm.control.names import is_clear_typo, misspelling_of
 from klamm.schemas.exact_json import decimal_of
 from klamm.schemas.json_matching import container_in, json_matches
 from klamm.schemas.values import MismatchError
+from klamm.system.iso_times import parse_iso_time
 from klamm.tuples import NamedTuple
 
 Path: TypeAlias = tuple[str | int, ...]
@@ -216,8 +217,7 @@ def _epoch_micros(text: str) -> int | None:
     """Parse a time in ISO 8601, which is in UTC unless it has a zone. Returns None for any other text."""
     if _TIME.fullmatch(text):
         with suppress(ValueError):
-            moment = datetime.fromisoformat(text)
-            return (moment.replace(tzinfo=moment.tzinfo or UTC) - _EPOCH) // timedelta(microseconds=1)
+            return (parse_iso_time(text) - _EPOCH) // timedelta(microseconds=1)
     return None
 
 

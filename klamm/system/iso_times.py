@@ -16,9 +16,8 @@ def parse_iso_time(text: str, default_zone: tzinfo | None = UTC) -> datetime:
     A date means its midnight. So `2024-06-15+09:00` is the start of that day in Tokyo, as in XML Schema and Java.
     """
     text = text.strip()
-    if day := re.fullmatch(
-        _DATE_WITH_OFFSET, text
-    ):  # Python would take the sign for a "T", and the offset for the time
+    # Python would take the sign for a "T", and the offset for the time.
+    if day := re.fullmatch(_DATE_WITH_OFFSET, text):
         text = f"{day[1]}T00:00{day[2]}"
     if re.search(_FRACTION_WITHOUT_SECONDS, text):  # Python would take 18.30 for 0.3 seconds after 18:00
         raise ValueError(f"{text!r} has a fraction, but no seconds")

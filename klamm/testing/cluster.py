@@ -25,6 +25,7 @@ from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.server.config.sources.profiles import TEST
 from klamm.system import real_time
 from klamm.system.calls import SYSTEM
+from klamm.system.humanize import noun_for
 from klamm.testing import fake_files
 from klamm.testing.cluster_thread import ClusterThread, NodeStatus
 from klamm.testing.imports import when_imported
@@ -292,7 +293,7 @@ class Cluster(Controls["testing.Fault"]):
     def __repr__(self) -> str:
         state = "not running" if self._host is None else f"at {self.bootstrap_servers}"
         brokers = self._spec.brokers or 1
-        noun = "broker" if brokers == 1 else "brokers"
+        noun = noun_for(brokers, "broker")
         return f"<Cluster of {brokers} {self.engine} {noun}, {state}>"
 
     def _needs_child_process(self) -> bool:
