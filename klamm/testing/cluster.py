@@ -651,10 +651,12 @@ class Cluster(Controls["testing.Fault"]):
     def _run_control(self, name: str, arguments: dict[str, Any]) -> Any:
         __tracebackhide__ = True
         from klamm.testing.handles import Snapshot, plain_argument
+        from klamm.testing.scalars import plain_scalars
 
         if name == "reset":
             keep = testing.hook.reset_keeps if arguments.get("keep") is None else arguments["keep"]
             arguments["keep"] = list(keep) if isinstance(keep, Collection) and not isinstance(keep, str) else keep
+        arguments = plain_scalars(name, arguments)
         result = self.control(name, **{key: plain_argument(self, name, each) for key, each in arguments.items()})
         if name == "snapshot":
             result = Snapshot(result)

@@ -2,6 +2,7 @@
 
 import ast
 import asyncio
+import enum
 import inspect
 import multiprocessing
 import pickle
@@ -65,6 +66,21 @@ async def test_create_topic_takes_the_arguments_of_the_control(cluster):
     assert await cluster.aio.topics() == ["a", "b", "t"]
     with pytest.raises(ControlError, match="timeout must be seconds"):
         cluster.create_topic("d", timeout="soon")
+
+
+class Topics(enum.StrEnum):
+    ORDERS = "orders"
+
+
+class Sizes(enum.IntEnum):
+    SMALL = 2
+
+
+def test_a_control_in_another_process_takes_the_tests_own_enums():
+    with Cluster(process=True) as cluster:
+        created = cluster.create_topic(Topics.ORDERS, Sizes.SMALL, config={"cleanup.policy": ["compact", "delete"]})
+        assert created == {"topic": "orders", "partitions": 2}
+        assert cluster.records(Topics.ORDERS) == []
 
 
 def test_create_topic_returns_its_result_and_is_in_the_timeline():
