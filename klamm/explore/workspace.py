@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.explore.options import APPLICATION, ExploreError, Options
 from klamm.system.addresses import address_text
 from klamm.system.tcp import port_of
-from klamm.system.text_files import AS_LATIN_1, MIB, read_text
+from klamm.system.text_files import AS_LATIN_1, MIB, as_utf8, read_limited, unix_lines
 
 if TYPE_CHECKING:
     from klamm.explore.instances import Launcher
@@ -82,7 +82,8 @@ class Workspace:
         if command.error:
             raise ExploreError(f"--output: {command.error}")
         try:
-            return read_text(path, errors=AS_LATIN_1, bytes_max=_ROWS_BYTES_MAX)
+            chunks = as_utf8(iter([read_limited(path, _ROWS_BYTES_MAX)]), may_be_binary=True)  # psql -z prints zeros
+            return unix_lines(b"".join(chunks).decode(errors=AS_LATIN_1))
         except OSError as error:
             raise ExploreError(f"--output: cannot read what the command has printed: {error.strerror}") from None
 

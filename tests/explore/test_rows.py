@@ -2,11 +2,13 @@
 
 import itertools
 import json
+from types import SimpleNamespace
 
 import pytest
 
 from klamm.explore.outputs import ROWS, Expectation
 from klamm.explore.rows import records_of_rows
+from klamm.explore.workspace import Workspace
 from tests.explore.examples import verdict
 
 clock = itertools.count(1000)
@@ -30,6 +32,17 @@ def test_missing_and_repeated_rows_are_found(form, orders, expected):
         return {ROWS: records_of_rows("".join(map(FORMS[form], orders)))}
 
     assert verdict(Expectation([rows([1, 2, 3]), rows([2, 1, 3])]), rows(orders)) == expected
+
+
+@pytest.mark.parametrize(
+    ("printed", "text"), [(b"1\0tea\n2\0coffee\n", "1\0tea\n2\0coffee\n"), ("1 thé\r\n".encode("utf-16"), "1 thé\n")]
+)
+def test_only_a_byte_order_mark_makes_the_output_utf_16(tmp_path, monkeypatch, printed, text):
+    workspace = Workspace(SimpleNamespace(output="rows", services=()), None, tmp_path, "", {})
+    monkeypatch.setattr(
+        workspace, "run_shell", lambda *_, to_file: to_file.write_bytes(printed) and SimpleNamespace(error="")
+    )
+    assert workspace.read_rows() == text
 
 
 def test_a_row_has_numbered_columns():
