@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterator
-from email.utils import formatdate
 from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, cast
@@ -342,6 +341,8 @@ class HttpConnection(asyncio.Protocol):
         self._send(_END)
 
     def _write_head(self, response: Response, framing: list[tuple[str, str]]) -> None:
+        from email.utils import formatdate  # startup must not wait for this import
+
         headers = [("Date", formatdate(self._clock.time_ms() // 1000, usegmt=True)), *response.headers]
         if response.content_type is not None:
             headers.append(("Content-Type", response.content_type))
