@@ -4,6 +4,8 @@ An example that is broken on purpose needs an entry in `excuses.toml`. It must t
 upgrade step that the entry names.
 """
 
+import ast
+import inspect
 import re
 import subprocess
 import tomllib
@@ -19,6 +21,7 @@ from compat.harness.kafka_jars import ROOT
 from compat.promises import RELEASES
 from klamm import __version__
 from klamm.cli.main import parser
+from klamm.testing import Cluster
 
 pytestmark = pytest.mark.needs("unshare", "ip", "curl", "jq")
 
@@ -51,7 +54,7 @@ def check(page, extract, run, tmp_path):
     run(after, tmp_path)
     if before != after:
         (tmp_path / "released").mkdir()
-        with pytest.raises((subprocess.CalledProcessError, SystemExit, AssertionError)):
+        with pytest.raises((subprocess.CalledProcessError, SystemExit, AssertionError, AttributeError, TypeError)):
             run(before, tmp_path / "released")
 
 
@@ -78,6 +81,26 @@ def test_the_other_commands_have_valid_options(page, tmp_path):
     check(
         page, unrun_commands, lambda commands, _: [parser(words[0]).parse_args(words) for words in commands], tmp_path
     )
+
+
+def calls_of_a_cluster(text):
+    """Return the method, the number of positional arguments and the keywords of each call in a page's ```py blocks."""
+    blocks = re.findall(r"^```py\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
+    return [
+        (match[1], len(node.args), [each.arg for each in node.keywords if each.arg])
+        for block in blocks
+        for node in ast.walk(ast.parse(block))
+        if isinstance(node, ast.Call) and (match := re.fullmatch(r"\w*cluster\.(\w+)", ast.unparse(node.func)))
+    ]
+
+
+@pytest.mark.parametrize("page", [page for page in PAGES if calls_of_a_cluster(released(page))])
+def test_the_calls_in_fragments_have_valid_arguments(page, tmp_path):
+    def bind(calls, _):
+        for method, count, keywords in calls:
+            inspect.signature(getattr(Cluster, method)).bind(None, *[None] * count, **dict.fromkeys(keywords))
+
+    check(page, calls_of_a_cluster, bind, tmp_path)
 
 
 def skip_if_current(page, extract):

@@ -24,10 +24,18 @@ def _names(folder: Path) -> list[str]:
     return sorted(file.name.partition(".tar")[0] for file in folder.glob("*.tar.xz"))
 
 
-def test_every_release_has_its_recordings() -> None:
-    assert set(_names(RECORDED)) >= {f"klamm-{commit}" for commit in RELEASES}
-    for folder in (STATES, recorded_history.HISTORIES, recorded_cluster.CLUSTERS):
-        assert f"klamm-{RELEASES[0]}" in _names(folder)
+@pytest.mark.parametrize(
+    ("folder", "first"),
+    [
+        (RECORDED, "aa29901"),
+        (STATES, "c932d5b"),
+        (recorded_cluster.CLUSTERS, "74bb4128"),
+        (recorded_history.HISTORIES, "9b5eb930"),
+    ],
+    ids=["partitions", "state", "cluster", "history"],
+)
+def test_every_release_that_could_store_it_has_a_recording(folder: Path, first: str) -> None:
+    assert set(_names(folder)) >= {f"klamm-{commit}" for commit in RELEASES[: RELEASES.index(first) + 1]}
 
 
 ONLY_READ = [f"klamm-{commit}" for commit in RELEASES[1:-1] if commit != "2579f704"]
