@@ -62,7 +62,7 @@ def _write(target: ProcessTarget, history: histories.History, size: int, idle_s:
 
 def _measure(name: str, size: int, side: str, options: argparse.Namespace, keep: Path | None) -> dict[str, float]:
     history = HISTORIES[name]
-    target = brokers.makers(None)[side]()
+    target = brokers.makers()[side]()
     # The other benchmarks shorten this delay, which hides what the directories of deleted topics cost a startup.
     if isinstance(target, KafkaTarget):
         del target.properties[_DELETE_DELAY]

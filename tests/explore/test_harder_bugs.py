@@ -114,6 +114,6 @@ while True:
 """
     found = verdicts(project, "--replay", "large-records:orders", "--", sys.executable, "-c", CONNECT + script)
     assert found == (1, {"large-records:orders": "stuck"})
-    (project / "known.txt").write_text("lost large-records:orders")  # the verdict of klamm 0.2
+    (project / "known.txt").write_text("lost large-records:orders")
     arguments = ["--accept", "known.txt", "--replay", "large-records:orders", "--", sys.executable, "-c"]
-    assert verdicts(project, *arguments, CONNECT + script)[0] == 0
+    assert verdicts(project, *arguments, CONNECT + script)[0] == 1, "an entry hides only the verdict that it names"

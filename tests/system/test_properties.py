@@ -18,10 +18,6 @@ from klamm.system.properties import (
 )
 
 
-def as_dict(text: str) -> dict[str, str]:
-    return {p.name: p.value for p in parse_properties(text)}
-
-
 def test_a_server_properties_file() -> None:
     text = (
         "# a comment\n"
