@@ -394,7 +394,7 @@ def test_obstacles_of_the_moment(klamm):
 
 def test_a_topic_created_during_the_check_is_no_obstacle(klamm, monkeypatch):
     real = plan.replica_sizes
-    monkeypatch.setattr(plan, "replica_sizes", lambda state: cluster.create_topic("late") or real(state))
+    monkeypatch.setattr(plan, "replica_sizes", lambda state: cluster.create_topic("late") and real(state))
     with Cluster() as cluster:
         assert "Nothing is in the way" in klamm(cluster.bootstrap_servers, "hand-over", "--dry-run")
 
