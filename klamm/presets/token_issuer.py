@@ -106,9 +106,11 @@ class TokenIssuer:
     def _token(self, name: str) -> str:
         import jwt
 
+        from klamm.server.security.sasl.key_set import for_pyjwt
+
         now_s = self._clock.time_ms() // 1000
         claims = {"sub": name, "iss": ISSUER, "aud": AUDIENCE, "iat": now_s, "exp": now_s + _LIFETIME_S}
-        return jwt.encode(claims, self._private, "ES256", {"kid": _KEY_ID})
+        return jwt.encode(claims, for_pyjwt(self._private, "ES256"), "ES256", {"kid": _KEY_ID})
 
 
 def _credentials(header: str) -> tuple[str, str] | None:

@@ -14,6 +14,7 @@ from klamm.runtime.reply import Reply
 from klamm.runtime.runtime import Runtime
 from klamm.server.security.sasl.exchange import AuthenticationError, Identity
 from klamm.server.security.sasl.jaas import LoginModule, parse_jaas, parse_jaas_file
+from klamm.server.security.sasl.key_set import for_pyjwt
 from klamm.server.security.sasl.oauthbearer import OAuthBearerExchange
 from klamm.server.security.sasl.plain import PlainExchange
 from klamm.server.security.sasl.scram import Credential, ScramExchange
@@ -222,7 +223,7 @@ def test_signed_tokens(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None
     def signed(key: int = 0, kid: str = "1", **claims: Any) -> str:
         now_s = clock.time_ms() // 1000
         usual = {"sub": "alice", "iat": now_s, "exp": now_s + 60, "aud": "kafka", "iss": "issuer"}
-        return jwt.encode({**usual, **claims}, keys[key], "ES256", {"kid": kid})
+        return jwt.encode({**usual, **claims}, for_pyjwt(keys[key], "ES256"), "ES256", {"kid": kid})
 
     # This token's algorithm does not match the key. Other clients that wait for the keys must still be served.
     unfitting = urlsafe_b64encode(b'{"alg":"EdDSA","kid":"1"}').decode().rstrip("=") + ".e30.eHg"

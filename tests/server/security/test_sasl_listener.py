@@ -25,6 +25,7 @@ from klamm.launch.spec import ClusterSpec
 from klamm.metadata.scram_keys import salted_password
 from klamm.server.config.values import ConfigError
 from klamm.server.node import Node
+from klamm.server.security.sasl.key_set import for_pyjwt
 from tests.clock import frozen
 from tests.served_node import started_node
 from tests.server.security.sasl_clients import PLAIN, Client, broker
@@ -183,7 +184,7 @@ async def test_signed_tokens_of_an_issuer(tmp_path: Path) -> None:
     def token(**claims: Any) -> Bearer:
         now_s = int(time.time())
         usual = {"email": "a@b", "iat": now_s + 500, "exp": now_s + 900, "aud": "kafka", "iss": "issuer"}
-        return Bearer(jwt.encode({**usual, **claims}, key, "ES256", {"kid": "1"}))
+        return Bearer(jwt.encode({**usual, **claims}, for_pyjwt(key, "ES256"), "ES256", {"kid": "1"}))
 
     async def is_served(node: Node, login: Bearer) -> bool:
         try:

@@ -88,8 +88,16 @@ def verify(token: str, header: Mapping[str, Any], keys: Keys) -> None:
             raise InvalidTokenError(f"its key has {key.key_size} bits; expected at least {_RSA_BITS_MIN}")
         if jwk["kty"] == "oct" and len(key) * 8 < int(algorithm[2:]):
             raise InvalidTokenError(f"its key has {len(key) * 8} bits; expected at least {algorithm[2:]}")
-        jwt.PyJWS().decode(token, key, [algorithm])
+        jwt.PyJWS().decode(token, for_pyjwt(key, algorithm), [algorithm])
     except jwt.InvalidTokenError as error:
         raise InvalidTokenError(f"its signature is not valid: {error}") from None
     except (jwt.PyJWTError, KeyError, TypeError, ValueError):  # the message can contain a secret key
         raise InvalidTokenError(f"the key {jwk.get('kid')!r} of the key set is not valid") from None
+
+
+def for_pyjwt(key: Any, algorithm: str) -> Any:
+    """Return a key as the installed PyJWT takes it. From 2.16 on, a bare key causes a deprecation warning."""
+    import jwt
+
+    typed = getattr(jwt, "Key", None)
+    return key if typed is None else typed.load(key, algorithm)
