@@ -11,6 +11,7 @@ from typing import Final
 
 from klamm.cli.client_access import ClientSecurity, access_from, read_settings
 from klamm.client.blocking import Client, ConnectionFailed, Unreachable, failure_text
+from klamm.findings import Refusal
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.system.addresses import Address, address_text, parse_address
 from klamm.system.plain_text import plain
@@ -114,6 +115,10 @@ def run_reporting(command: Callable[[], int]) -> int:
         return report(error, 1)
     except OSError as error:
         return report(f"{error.filename}: {error.strerror}" if error.filename else error, 2)
+    except Refusal as refusal:
+        for line in str(refusal).split("\n"):
+            report(line)
+        return 1
     except ValueError as error:
         return report(error, 2)
 

@@ -9,7 +9,7 @@ from compat.bench import page as benchmarks
 from compat.kit import pages as compatibility
 from compat.storage.damage import page as recovery
 from klamm.server.config import page as settings
-from tools.docs import aio_stub, cluster_options, commands, controls, python_api
+from tools.docs import aio_stub, cluster_options, commands, controls, findings, python_api
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 REFERENCE: Final = ROOT / "docs" / "reference"
@@ -23,6 +23,7 @@ def generated() -> dict[Path, str]:
         REFERENCE / "commands.md": commands.page(),
         REFERENCE / "cluster-options.md": cluster_options.page(),
         REFERENCE / "controls.md": controls.page(),
+        REFERENCE / "findings.md": findings.page(),
         aio_stub.STUB: aio_stub.stub(),
         REFERENCE / "settings.md": settings.page(),
         recovery.PAGE: recovery.page(),

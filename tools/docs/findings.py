@@ -1,0 +1,28 @@
+"""Generates the page on findings from the table of kinds."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from klamm.findings import Kind
+from tools.docs.markdown import document
+
+_INTRODUCTION: Final = """\
+If the evidence shows what is right, klamm does that. If it only shows a mistake, klamm refuses before it changes
+anything, and the message names the cause and the kind of finding. A command then exits with status 1. Where correct use
+can look the same, klamm only warns.
+
+To go on in spite of a finding, or to hide a warning, allow its kind:
+
+| Where | Form |
+| --- | --- |
+| a command | `--allow retention`, or `--allow retention,order` |
+| a control, or `Cluster` | `allow=["retention"]` |
+| a seed | `allow = ["retention"]` |
+| HTTP | `"allow": ["retention"]` |"""
+
+
+def page() -> str:
+    rows = [f"| `{kind}` | {'stops' if kind.stops else 'warns'} | {kind.meaning} |" for kind in Kind]
+    table = "\n".join(["| Kind | Effect | Meaning |", "| --- | --- | --- |", *rows])
+    return document("Findings", "klamm/findings.py", [_INTRODUCTION, "## Kinds", table])
