@@ -48,6 +48,10 @@ class Kind(Enum):
         return self.name.lower().replace("_", "-")
 
 
+AT_STARTUP: Final = (Kind.RESEEDING, Kind.PUBLIC_PASSWORDS, Kind.MISSING_PROTECTION)
+"""The kinds that the cluster option `allow` accepts."""
+
+
 class Finding(NamedTuple):
     """`text` states the evidence and, where there is one, the remedy. It has no final full stop."""
 

@@ -47,6 +47,9 @@ type Options struct {
 	HTTPOrigins   []string    `json:"http_origins,omitempty"`
 	HTTPHosts     []string    `json:"http_hosts,omitempty"`
 
+	// Allow has the kinds of findings that do not stop the startup, such as "public-passwords".
+	Allow []string `json:"allow,omitempty"`
+
 	ReleaseVersion string         `json:"release_version,omitempty"`
 	Features       map[string]int `json:"features,omitempty"`
 	// APIVersions is a release of Kafka, or limits such as "Fetch=11".

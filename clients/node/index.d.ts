@@ -42,6 +42,8 @@ export interface Options {
   consoleRemote?: boolean;
   httpOrigins?: readonly string[];
   httpHosts?: readonly string[];
+  /** The kinds of findings that do not stop the startup, such as "public-passwords". */
+  allow?: readonly string[];
   releaseVersion?: string;
   features?: Readonly<Record<string, number>>;
   /** A release of Kafka, or limits such as "Fetch=11". */

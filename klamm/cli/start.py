@@ -114,6 +114,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="DIR",
         help=f"the directory for the certificates of --secure (default: ./{DEFAULT_SECURE_DIR})",
     )
+    parser.add_argument(
+        "--allow", action="append", metavar="KIND", help="start in spite of a finding of the kind that a refusal names"
+    )
     _add_test_arguments(parser)
     _add_service_arguments(parser)
     _add_process_arguments(parser)

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.server.config.sources.profiles import DEFAULT_HOST, PROFILES, TEST
 from klamm.server.config.values import ConfigError
 from klamm.system.addresses import PORT_MAX, Address, parse_address
 from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.findings import Allowed
 
 DEFAULT_DATA_DIR: Final = "klamm-data"
 DEFAULT_SECURE_DIR: Final = "klamm-secure"
@@ -87,6 +90,8 @@ class ClusterSpec(NamedTuple):
     """Whether unknown names and unavailable Java classes in `settings` are ignored with a warning."""
     groups: Sequence[str | Mapping[str, Any]] = ()
     """The groups to create at startup, such as "workers:share", or as mappings with a name, type and config."""
+    allow: Sequence[str] = ()
+    """The kinds of findings that do not stop the startup, such as "public-passwords"."""
 
     @classmethod
     def from_json(cls, text: str | bytes) -> ClusterSpec:
@@ -122,6 +127,13 @@ class ClusterSpec(NamedTuple):
         if address is None or not address.host or not 0 <= address.port <= PORT_MAX:
             raise ConfigError("--control", text, f"a port from 0 to {PORT_MAX}, or HOST:PORT such as 0.0.0.0:9080")
         return address
+
+    @property
+    def allowed(self) -> Allowed:
+        """The kinds in `allow`. Raises ValueError."""
+        from klamm.findings import AT_STARTUP, Allowed, parse_kinds
+
+        return Allowed(parse_kinds(self.allow, AT_STARTUP), '--allow {0}, or allow=["{0}"]')
 
     def for_tests(self) -> ClusterSpec:
         """Return the spec as test clusters interpret it.
@@ -172,7 +184,7 @@ class ClusterSpec(NamedTuple):
 
             parse_kinds(self.secure)
         self.feature_levels(spell)
-        _ = self.control_address
+        _ = self.control_address, self.allow and self.allowed
         if self.topics:
             from klamm.control.seed import parse_topic
 
@@ -288,7 +300,7 @@ _TYPES: Final[Mapping[str, tuple[str, tuple[type, ...]]]] = {
     **dict.fromkeys(SERVICE_PORTS, ("true, false or a port", (bool, int))),
     "settings": ("a mapping of names to strings, numbers or booleans", (str, int, float, bool)),
     "features": ("a mapping of names to integers", (int,)),
-    **dict.fromkeys(("http_origins", "http_hosts", "listeners"), ("a list of strings", (str,))),
+    **dict.fromkeys(("http_origins", "http_hosts", "listeners", "allow"), ("a list of strings", (str,))),
     **dict.fromkeys(("faults", "topics", "groups"), ("a list of strings or mappings", (str, Mapping))),
     "seed": ("a string with a path, or a mapping", (str, Mapping)),
     "control": ('true, false, a port or "host:port"', (bool, int, str)),

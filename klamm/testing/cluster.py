@@ -182,6 +182,7 @@ class Cluster(Controls["testing.Fault"]):
         http: Serve all four HTTP services on one port: True for a free port, or a port number.
         http_origins: The origins whose web pages may use the HTTP services, such as "http://localhost:3000".
         http_hosts: Additional host names under which browsers reach the HTTP services.
+        allow: The kinds of findings that do not stop the startup, as a refusal names them.
         release_version: The Kafka release whose feature levels a new cluster gets, such as "4.1". The oldest is 4.0.
         features: Single feature levels for a new cluster, such as `{"group.version": 0}`.
         api_versions: Offer only the API versions of a Kafka release, or limit single APIs as in "Fetch=11".
@@ -237,6 +238,7 @@ class Cluster(Controls["testing.Fault"]):
         http: int | bool = False,
         http_origins: Sequence[str] = (),
         http_hosts: Sequence[str] = (),
+        allow: Sequence[str] = (),
         release_version: str | None = None,
         features: Mapping[str, int] | None = None,
         api_versions: str | None = None,
@@ -264,6 +266,7 @@ class Cluster(Controls["testing.Fault"]):
             secure=secure,
             http_origins=http_origins,
             http_hosts=http_hosts,
+            allow=allow,
             release_version=release_version,
             features=features or {},
             api_versions=api_versions,

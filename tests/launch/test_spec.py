@@ -15,11 +15,13 @@ FULL = ClusterSpec(
     registry=True, rest=0, metrics=1, console=2, http=3, console_remote=True, release_version="4.1",
     features={"share.version": 1}, faults=["do=drop"], api_versions="2.8", control="0.0.0.0:4", topics=["t:2"],
     seed="s.toml", http_origins=["http://a:1", "http://b"], http_hosts=["kafka"], groups=["g:share"],
+    allow=["reseeding"],
 )  # fmt: skip
 FLAGS = """--brokers 3 --controllers 1 --restart --profile kafka --config s.properties --override num.partitions=3
 --data-dir d --memory --host ::1 --port 0 --secure tls --secure-dir c --registry --rest 0 --metrics 1 --console 2
 --http 3 --console-remote --release-version 4.1 --feature share.version=1 --fault do=drop --api-versions 2.8
 --control 0.0.0.0:4 --topic t:2 --seed s.toml --http-origin http://a:1 --http-origin http://b --http-host kafka
+--allow reseeding
 --group g:share"""
 
 
@@ -65,6 +67,7 @@ def test_flags_override_the_file(tmp_path):
         ('{"port": 65536}', "--port: 65536 is not valid"),
         ('{"console_remote": true}', "requires --console or --http"),
         ('{"http_origins": ["http://a"], "control": true}', "--http-origin requires --http or another"),
+        ('{"allow": ["filter"]}', "'filter' is not a kind of finding that can be allowed here"),
         ('{"http_hosts": ["a"]}', "--http-host requires --http or another"),
         ('{"http_hosts": "a", "http": true}', "http_hosts must be a list of strings"),
         ('{"http_origins": ["a:3000"], "http": true}', "--http-origin: 'a:3000' is not valid"),

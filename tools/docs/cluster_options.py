@@ -76,6 +76,7 @@ _DESCRIPTIONS: Final = {
         "override the profile, the config file and the environment.",
         "skip_unsupported": "Ignores unknown names in `settings`, and Java classes that klamm lacks, with a warning "
         "for each. By default, they make startup fail. An invalid value is always an error.",
+        "allow": "The [kinds of findings](findings.md) that do not stop the startup, such as `public-passwords`.",
         "config_file": "A `server.properties` file with broker settings.",
         "profile": "The set of default settings: [`test`](test-profile.md) (the default), or `kafka` for Kafka's own "
         "defaults and behaviour.",

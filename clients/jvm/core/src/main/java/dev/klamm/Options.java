@@ -180,6 +180,11 @@ public final class Options {
         return adding("http_hosts", List.of(hosts));
     }
 
+    /** Adds kinds of findings that do not stop the startup, such as "public-passwords". */
+    public Options allow(String... kinds) {
+        return adding("allow", List.of(kinds));
+    }
+
     /** The feature levels of a release of Kafka, such as "4.1". The oldest is 4.0. */
     public Options releaseVersion(String release) {
         return with("release_version", release);

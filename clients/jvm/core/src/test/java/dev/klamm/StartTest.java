@@ -40,7 +40,7 @@ class StartTest {
     void allOptionsHaveTheNamesOfTheServer() {
         Options all = new Options().brokers(2).controllers(1).topics("a").seed(folder).setting("a", 1).memory()
                 .configFile(folder).profile("invalid").dataDir(folder).host("localhost").port(0).secure("tls")
-                .secureDir(folder).consoleRemote().httpOrigins("a").httpHosts("a").releaseVersion("4.0")
+                .secureDir(folder).consoleRemote().httpOrigins("a").httpHosts("a").allow("a").releaseVersion("4.0")
                 .feature("a", 1).apiVersions("4.0").faults("a").control("0");
         Options withServices = Stream.of(Service.values()).reduce(all, Options::service, (one, other) -> other);
         assertFails("profile: 'invalid'", () -> Klamm.start(withServices)); // names and types are checked first
