@@ -28,7 +28,7 @@ class Kind(Enum):
     OWN_RECORDS = _STOPS, "A topic would get its own records again."
     RETENTION = _STOPS, "Records are so old that the topic's next retention check could delete them."
     INPUT_FORMAT = _STOPS, "The input has another format than the options say."
-    UNCHECKED_SCHEMA = _WARNS, "A record has a schema id, but klamm cannot ask the target's registry what it means."
+    UNCHECKED_SCHEMA = _WARNS, "A record has a schema id, but klamm cannot confirm what it means in the target."
 
     # Reading records
     FILTER = _STOPS, "A filter is evidently mistaken, and the command would write or commit by it."

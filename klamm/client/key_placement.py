@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Final
 
 from klamm.client.offsets import log_ranges
@@ -36,10 +37,10 @@ class KeyPlacement:
     def __init__(self, topic: str, partition_count: int) -> None:
         self.topic = topic
         self.partition_count = partition_count
-        self.is_readable = True
         self.keys: set[tuple[bytes, int]] = set()
         """Each key with each of its partitions."""
-        self._highest_index = 0
+        self._indexes: dict[bytes, list[int]] = {}
+        self.highest_index = 0
         self._misplaced = Counter[str]()
         self._earlier_counts = range(1, min(partition_count, _EARLIER_COUNT_MAX + 1))
         self._earlier_fits = {name: Counter[int]() for name in HASHES}
@@ -47,10 +48,11 @@ class KeyPlacement:
 
     def add(self, key: bytes | None, index: int) -> None:
         """Count a key. librdkafka spreads empty keys at random, so they tell nothing."""
-        self._highest_index = max(self._highest_index, index)
+        self.highest_index = max(self.highest_index, index)
         if not key or len(key) > KEY_BYTES_MAX or (key, index) in self.keys:
             return
         self.keys.add((key, index))
+        self._indexes.setdefault(key, []).append(index)
         for name, key_hash in HASHES.items():
             hashed = key_hash(key)
             if hashed % self.partition_count != index:
@@ -71,18 +73,20 @@ class KeyPlacement:
         """Whether the keys show that they were placed among this many partitions."""
         return self.key_count >= TELLING_KEYS and bool(self.fitting)
 
-    def may_split_keys(self, *, counts_unused: bool) -> bool:
-        """Return whether the keys, which come from another topic, may be where this topic's producers do not put them.
+    @property
+    def repeated_count(self) -> int:
+        """How many of `keys` are a further partition of a key."""
+        return len(self.keys) - len(self._indexes)
 
-        With `counts_unused`, an unused last partition is enough for a doubt, unless the keys confirm the count. Set it
-        only once all keys are added.
-        """
-        if not self.keys or self.confirms_partition_count:
-            return False
-        source_may_be_smaller = self._highest_index + 1 < self.partition_count
-        if self.fitting:
-            return counts_unused and source_may_be_smaller
-        return source_may_be_smaller or self.key_count >= TELLING_KEYS
+    def other_partition(self, key: bytes, index: int) -> int | None:
+        """Return the one partition that has the key's records, if there is one and it is not `index`."""
+        indexes = self._indexes.get(key, ())
+        return indexes[0] if len(indexes) == 1 and indexes[0] != index else None
+
+    def had_fewer_partitions(self, name: str, key: bytes, index: int) -> bool:
+        """Return whether a partitioner would have put the key at `index` when the topic had fewer partitions."""
+        hashed = HASHES[name](key)
+        return any(hashed % count == index for count in self._earlier_counts)
 
     def contradicts(self, other: KeyPlacement) -> bool:
         """Return whether both sets of keys fit a partitioner, but not the same one."""
@@ -107,10 +111,8 @@ def find_placement(topic: str) -> Operation[KeyPlacement]:
     placement = KeyPlacement(topic, len(leaders))
     if len(leaders) == 1:
         return placement
-    try:
+    with suppress(Denied):  # without READ, there is no evidence
         yield from read_recent(topic, len(leaders), lambda each: placement.add(each.record.key, each.partition_index))
-    except Denied:
-        placement.is_readable = False
     return placement
 
 

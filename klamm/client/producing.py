@@ -145,7 +145,8 @@ class Producer:
         stops_at_failure: bool = False,
     ) -> None:
         self._stops_at_failure = stops_at_failure
-        self._hash = HASHES[partitioner]
+        self.partitioner = partitioner
+        """A name in HASHES. A caller that learns it from the topic may set it until the first key is sent."""
         self._topic, self._acks, self._compression = topic, acks, compression
         self._any_partition = first_partition
         self._transaction = transaction
@@ -183,7 +184,7 @@ class Producer:
         available = [index for index, leader in leaders.items() if leader >= 0] or list(leaders)
         any_partition = available[self._any_partition % len(available)]
         self._any_partition += 1
-        partition_count = len(leaders)
+        partition_count, hash_of = len(leaders), HASHES[self.partitioner]
         indexes = []
         hashed_bytes = 0
         for start in range(0, len(records), _RECORDS_PER_STEP):
@@ -194,10 +195,10 @@ class Producer:
                 elif record.key is None:
                     indexes.append(any_partition)
                 elif len(record.key) >= _HASHED_BYTES_PER_STEP:
-                    key_hash = yield Offload(partial(self._hash, record.key))
+                    key_hash = yield Offload(partial(hash_of, record.key))
                     indexes.append(key_hash % partition_count)
                 else:
-                    indexes.append(self._hash(record.key) % partition_count)
+                    indexes.append(hash_of(record.key) % partition_count)
                     hashed_bytes += len(record.key)
                     if hashed_bytes >= _HASHED_BYTES_PER_STEP:
                         hashed_bytes = 0

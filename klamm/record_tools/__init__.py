@@ -1,7 +1,7 @@
 """Decodes, filters and copies records, for the console and for the commands.
 
 Begin with the grammar in `filter_syntax.py`, and then `filter_compiler.py`. `selection.py` applies a filter to
-consumed records, and `copying.py` sends them on. `write_check/` warns if records would lose their meaning in their
+consumed records, and `copying.py` sends them on. `write_check/` finds out if records would lose their meaning in their
 target.
 
 A filter warns from two sources. `filter_mistakes.py` reads only its text. `term_facts.py` counts what each term has met

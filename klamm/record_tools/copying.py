@@ -18,12 +18,12 @@ from klamm.client.positions import Located, locate_in_log
 from klamm.client.producing import NewRecord, Producer, may_be_stored, record_size
 from klamm.client.reading import BULK_STEP, SHORT_STEP, Consumed, Reader
 from klamm.client.routing import partitions_of
+from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.record_tools.number_sets import EVERY_NUMBER, NumberSet, offsets_text
 from klamm.record_tools.write_check.check import WriteCheck
 from klamm.record_tools.write_check.facts import WritePlan
-from klamm.record_tools.write_check.verdicts import Doubt
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -39,8 +39,8 @@ _CHUNK_BYTES: Final = 1024 * 1024
 _WAIT_MS: Final = 500
 _EXAMPLES: Final = 10
 _ADVICE: Final = {
-    Doubt.RETENTION: "Raise retention.ms, or do not keep the timestamps",
-    Doubt.MERGED_PARTITIONS: "Copy one partition at a time, beginning with the one that has the older records",
+    Kind.RETENTION: "Raise retention.ms, or do not keep the timestamps",
+    Kind.ORDER: "Copy one partition at a time, beginning with the one that has the older records",
 }
 
 
@@ -127,9 +127,7 @@ class Copy:
             of_source = (yield from self._run(find_placement(plan.source))).fitting
         is_auto = plan.partitioner == AUTO
         self._partitioner = placement.best(of_source) if is_auto else plan.partitioner
-        write = WritePlan(
-            plan.target, placement.partition_count, self._partitioner, is_chosen=not is_auto, is_detected=is_auto
-        )
+        write = WritePlan(plan.target, placement.partition_count, self._partitioner)
         run = self._run  # the lambda must not hold `self`, which would be a reference cycle
         self._check = WriteCheck(write, lambda operation: run(unobserved(operation)), _ADVICE)
         self._check.target.placement = placement
@@ -242,8 +240,8 @@ class Copy:
         if len(self._sources) > 1:
             for (topic, index), group in groupby(chosen, attrgetter("partition")):
                 self._check.records.add_source_keys(topic, index, [each.record.key for each in group])
-        for warning in (yield from self._check.before_writing(records, now_ms)):
-            self._warn(warning)
+        for finding in (yield from self._check.before_writing(records, now_ms)):
+            self._warn(finding.text)
 
     def _send(self, chosen: list[Consumed], now_ms: int) -> Work[Sequence[int | KafkaError]]:
         """Return each record's new partition, or its error."""

@@ -1,6 +1,7 @@
 """The check before records are written: when it warns, when it must not, and what it asks the cluster."""
 
 import json
+import re
 import time
 from contextlib import closing
 from http.client import HTTPConnection
@@ -63,6 +64,13 @@ def warnings_of(command, stdin=""):
     return done.err
 
 
+def refused(command, stdin=""):
+    """Return the kinds for which a command is refused."""
+    done = klamm(*command.split(), stdin=stdin)
+    assert done.status == 1, done.err
+    return " ".join(re.findall("To go on anyway: --allow (.+)", done.err))
+
+
 def dump(*rows):
     lines = ({"topic": "old", "partition": 0, "offset": offset, "value": "x"} | row for offset, row in enumerate(rows))
     return "".join(f"{json.dumps(line)}\n" for line in lines)
@@ -84,13 +92,11 @@ def test_ids_of_the_same_registry_give_no_warning(cluster):
     assert warnings_of("produce plain --json", raw) == warnings_of("produce plain --json -r auto", decoded) == ""
     dead_letters = klamm("consume", "plain", "--exit", "--json").out.replace('"plain"', '"dead"')
     assert warnings_of("produce plain --json", dead_letters) == ""  # its records have the same id
-    assert "(subject typed-value), and not a schema of events-value" in warnings_of(
-        "produce events --json", dead_letters
-    )
+    assert refused("produce events --json", dead_letters) == "foreign-schema"
 
 
 def test_an_id_whose_schema_does_not_fit_the_bytes(cluster):
-    assert "cannot be decoded" in warnings_of("produce typed --json", dump({"value": "\0\0\0\0\1\x7e"}))
+    assert refused("produce typed --json", dump({"value": "\0\0\0\0\1\x7e"})) == "foreign-schema"
 
 
 def test_a_long_key_is_not_a_schema_id(cluster):
@@ -105,7 +111,7 @@ def binary(data):
 def test_a_value_of_eight_bytes_is_a_long_unless_a_schema_fits_it(cluster):
     prefix = id_prefix(register(cluster, "refunds-value", longs("Refund", "order", "refunded")))
     payment, number = ({"value": binary(prefix + end)} for end in (b"\2\xbc\5", b"\2\2\2"))
-    assert "which is Refund" in warnings_of("produce keyed --json", dump(payment))
+    assert "--allow unchecked-schema" in warnings_of("produce keyed --json", dump(payment))
     assert warnings_of("produce plain --json", dump(payment, number)) == ""
 
 
@@ -117,13 +123,13 @@ def test_binary_data_that_begins_like_an_id(cluster):
     uuids = [binary(bytes([number]) * 2 + bytes(range(1, 15))) for number in range(200)]
     assert warnings_of("produce plain --json", dump(*({"key": each, "value": each} for each in uuids))) == ""
     # The keys' many ids must not crowd out a value's.
-    assert "a value has" in warnings_of("produce plain --json", dump(*windowed, *[{"value": "\0\0\0\0\x63\1"}] * 9))
+    assert "foreign-schema" in refused("produce plain --json", dump(*windowed, *[{"value": "\0\0\0\0\x63\1"}] * 9))
 
 
 def test_keys_of_a_topic_with_a_key_subject_are_checked(cluster):
     prefix = id_prefix(register(cluster, "plain-key", "string"))
     assert warnings_of("produce plain --json", dump({"key": binary(prefix + b"\2a" + ago(0).to_bytes(8))})) == ""
-    assert "does not have" in warnings_of("produce plain --json", dump({"key": binary(id_prefix(99) + b"\2a")}))
+    assert "foreign-schema" in refused("produce plain --json", dump({"key": binary(id_prefix(99) + b"\2a")}))
 
 
 def test_ids_that_cannot_be_looked_up(cluster, monkeypatch):
@@ -135,9 +141,7 @@ def test_ids_that_cannot_be_looked_up(cluster, monkeypatch):
 
 def test_the_first_protobuf_message_in_a_topic_of_another(cluster):
     assert warnings_of("produce events -r auto --value-message Paid", '{"id": 1}') == ""
-    said = warnings_of("produce events -r auto", '{"id": 2}\n{"id": 3}')
-    assert said.count("written as Created") == 1 and "are Paid. Choose the message with --value-message" in said
-    assert warnings_of("produce events -r auto", '{"id": 4}') == ""  # now it holds both
+    assert refused("produce events -r auto", '{"id": 2}\n{"id": 3}') == "other-message"
 
 
 def register(cluster, subject, schema):
@@ -197,9 +201,9 @@ def test_fingerprints_ignore_only_the_layout():
 @pytest.mark.parametrize(
     ("config", "timestamp", "expected"),
     [
-        ({}, ago(10), "10 days old. That is older than its retention.ms of 7 days"),
-        ({}, ago(0) // 1000, "looks like seconds"),
-        ({"message.timestamp.type": "LogAppendTime"}, ago(10), "replaces the timestamps"),
+        ({}, ago(10), "retention"),
+        ({}, ago(0) // 1000, "retention"),
+        ({"message.timestamp.type": "LogAppendTime"}, ago(10), ""),
         ({}, ago(6), ""),
         ({}, -1, ""),
         ({"cleanup.policy": "compact"}, ago(10), ""),
@@ -209,8 +213,9 @@ def test_fingerprints_ignore_only_the_layout():
 )
 def test_retention(cluster, config, timestamp, expected):
     cluster.create_topic("t", config=config)
-    said = warnings_of("produce t --json", dump({"key": "a"}, {"key": "b", "timestamp": timestamp}))
-    assert expected in said and bool(expected) == bool(said)
+    lines = dump({"key": "a"}, {"key": "b", "timestamp": timestamp})
+    assert (refused if expected else warnings_of)("produce t --json", lines) == expected
+    assert len(cluster.records("t")) == (0 if expected else 2)
 
 
 # -- keys
@@ -220,10 +225,8 @@ def test_the_default_partitioner_in_a_topic_of_librdkafka(cluster):
     warnings_of("produce keyed -K : --partitioner librdkafka", keyed(range(40)))
     assert warnings_of("produce keyed -K : --partitioner auto", keyed(range(5))) == ""
     assert warnings_of("produce keyed", "no key") == ""
-    assert "librdkafka fits all of them. Pass --partitioner auto" in warnings_of(
-        "produce keyed -K :", keyed(range(50, 55))
-    )
-    assert "has records in partition" in warnings_of("produce keyed -K :", keyed(range(5)))
+    assert refused("produce keyed -K : --partitioner java", keyed(range(50, 55))) == "key-placement"
+    assert refused("produce keyed -K : --partitioner java", keyed(range(5))) == "key-placement"
 
 
 def test_a_few_keys_that_were_placed_by_hand_give_no_warning_for_others(cluster):
@@ -248,7 +251,7 @@ def test_the_console_warns_only_of_a_key_that_it_places(cluster):
 
 def test_a_key_from_two_partitions_needs_the_order_of_its_timestamps(cluster):
     older, newer = ({"key": "a", "partition": index, "timestamp": ago(2 - index)} for index in range(2))
-    assert "partitions 0 and 1 of old" in warnings_of("produce plain --json --partitioner java", dump(newer, older))
+    assert "order" in refused("produce plain --json --partitioner java", dump(newer, older))
     assert warnings_of("produce plain --json --partitioner java", dump(older, newer)) == ""
     assert warnings_of("produce keyed --json --partitioner same", dump(newer, older)) == ""
     assert warnings_of("produce plain --json --partitioner java", dump(newer, older | {"key": "b"})) == ""
@@ -256,7 +259,7 @@ def test_a_key_from_two_partitions_needs_the_order_of_its_timestamps(cluster):
 
 def test_one_chosen_partition_merges_the_sources(cluster):
     older, newer = ({"key": "a", "partition": index, "timestamp": ago(2 - index)} for index in range(2))
-    assert "partitions 0 and 1 of old" in warnings_of("produce keyed --json -p 0", dump(newer, older))
+    assert "order" in refused("produce keyed --json -p 0", dump(newer, older))
     assert warnings_of("produce keyed --json -p 0", dump(older, newer)) == ""
 
 
@@ -292,7 +295,7 @@ def test_no_lookup_begins_after_the_time_is_used_up(cluster, monkeypatch):
 
 
 def test_a_slow_registry_gets_one_timeout_for_all_ids(cluster, monkeypatch):
-    monkeypatch.setattr(registry_hints, "time", SimpleNamespace(monotonic=count(step=10).__next__))
+    monkeypatch.setattr(registry_hints, "time", SimpleNamespace(monotonic=count(step=30).__next__))
     said = warnings_of("produce plain --json", dump(*({"value": binary(id_prefix(50 + n) + b"x")} for n in range(9))))
     assert "cannot look up" in said and len(cluster.records("plain")) == 9
 
@@ -327,7 +330,7 @@ def test_a_user_who_may_only_write_sends_no_denied_request():
                 patch.setattr(check.target_queries, name, lambda *_, name=name: denied.append(name))
             assert warnings_of(f"produce t -K : {address}", keyed(range(40))) == ""
             assert warnings_of(f"produce t --json {address}", dump({"timestamp": ago(10)})) == ""
-            assert "without READ" in warnings_of(f"produce t -K : --partitioner java {address}", keyed([1]))
+            assert warnings_of(f"produce t -K : --partitioner java {address}", keyed([1])) == ""
         assert denied == [] and klamm("consume", "t", "--exit", *address.split()).status == 1
 
 
@@ -346,7 +349,7 @@ def test_a_topic_that_only_has_the_sources_name_is_not_the_source(cluster):
     own = klamm("consume", "plain", "-e", "--json").out
     other = json.loads(own) | {"timestamp": ago(1)}
     assert warnings_of("produce plain --json", json.dumps(other)) == ""
-    assert "twice" in warnings_of("produce plain --json", own)
+    assert "own-records" in refused("produce plain --json", own)
 
 
 def test_the_registry_of_another_cluster_gets_a_warning_if_the_target_has_its_own(cluster):

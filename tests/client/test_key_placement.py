@@ -5,7 +5,6 @@ import zlib
 import pytest
 
 from klamm.client.key_placement import KeyPlacement
-from klamm.record_tools.write_check.verdicts import doubt_about_partitioner
 
 
 @pytest.mark.parametrize("earlier_counts", [[4], [7], [11], [3, 6], [5, 7], [1, 12]])
@@ -16,10 +15,7 @@ def test_a_stray_key_does_not_hide_the_partitioner(earlier_counts):
         for number in range(50):
             key = b"customer-%d-%d" % (count, number)
             placement.add(key, zlib.crc32(key) % count)
-    name = placement.best(["java"])
-    warning = doubt_about_partitioner(placement, name, is_detected=True)
-    assert name == "librdkafka"
-    assert "no partitioner of klamm fits all" in warning
+    assert placement.best(["java"]) == "librdkafka"
 
 
 def test_the_keys_of_a_single_partition_decide_nothing():
@@ -28,12 +24,3 @@ def test_the_keys_of_a_single_partition_decide_nothing():
         placement.add(b"customer-%d" % number, 0)
     names = ["java", "librdkafka", "sarama"]
     assert [placement.best([name]) for name in names] == names
-
-
-def test_a_key_that_fits_another_partitioner_by_chance_gives_a_warning():
-    for number in range(50):
-        key = b"customer-%d" % number
-        placement = KeyPlacement("orders", 5)
-        placement.add(key, zlib.crc32(key) % 4)
-        name = placement.best()
-        assert name == "librdkafka" or doubt_about_partitioner(placement, name, is_detected=True)

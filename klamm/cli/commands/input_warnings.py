@@ -13,9 +13,9 @@ from klamm.cli.commands.json_documents import is_unfinished
 from klamm.cli.commands.registry_hints import brokers_registry, hint_for_other_registry, hint_for_produce
 from klamm.cli.connecting import report
 from klamm.client.blocking import Client
+from klamm.findings import Kind
 from klamm.record_tools.write_check.check import TargetRegistry, WriteCheck
 from klamm.record_tools.write_check.facts import WritePlan, schema_tag
-from klamm.record_tools.write_check.verdicts import Doubt
 from klamm.schemas.exact_json import is_json
 from klamm.schemas.exported_records import CSV_HEADER, KCAT_START
 from klamm.schemas.record_json import PARTS
@@ -28,18 +28,12 @@ _REFUSED_LINES: Final = 1000
 """A reversed export is refused within this many lines. Later, stopping would leave half an import, so it only warns."""
 _JSON_RECORD: Final = re.compile(rb'\{"topic": ?"[^"]+", ?"partition": ?\d+, ?"offset": ?\d+, ?"timestamp"')
 _ADVICE: Final = {
-    Doubt.FOREIGN_SCHEMA: (
-        "If the source has another registry, register its schemas here, and pass --registry to both `consume` and "
-        "`produce`; or choose a schema with --{part}-schema"
-    ),
-    Doubt.UNCHECKED_SCHEMA: "Pass --registry URL to check it, or --registry '' to accept it",
-    Doubt.OTHER_MESSAGE: "Choose the message with --{part}-message",
-    Doubt.RETENTION: 'Raise retention.ms, or remove the field "timestamp"',
-    Doubt.KEPT_PARTITIONS: "Pass --partitioner auto to place them by key, or --partitioner same to accept that",
-    Doubt.MOVED_KEY: "Pass --partitioner auto to place them by key",
-    Doubt.DEFAULT_PARTITIONER: "Pass --partitioner auto to follow the topic's records",
-    Doubt.REVERSED_OFFSETS: "Sort the lines by offset",
-    Doubt.MERGED_PARTITIONS: "Sort the lines by timestamp",
+    Kind.FOREIGN_SCHEMA: "Register the source's schemas here, or choose one with --key-schema or --value-schema",
+    Kind.UNCHECKED_SCHEMA: "To check it, pass --registry URL to both `consume` and `produce`",
+    Kind.OTHER_MESSAGE: "Choose the message with --key-message or --value-message",
+    Kind.RETENTION: 'Raise retention.ms, or remove the field "timestamp"',
+    Kind.KEY_PLACEMENT: "Choose with --partitioner or --partition",
+    Kind.ORDER: "Sort the lines, oldest first",
 }
 
 
@@ -97,12 +91,9 @@ class InputWarnings:
                 report(hint)
             self._unchecked_registry = None
         self._line_count += len(records)
-        for warning in self._client.run(self.check.before_writing(records, time.time_ns() // 1_000_000)):
-            report(warning)
-
-    def check_end(self) -> None:
-        self.check.records.is_complete = True
-        self.check_records()
+        findings = self._client.run(self.check.before_writing(records, time.time_ns() // 1_000_000))
+        for warning in self._args.allow.enforce(findings):
+            report(self._args.allow.with_way_out(warning))
 
     def close(self) -> None:
         self._advisory.close()

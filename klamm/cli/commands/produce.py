@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.cli.allowing import add_allow_argument
 from klamm.cli.commands.input_warnings import InputWarnings, ReversedExport
 from klamm.cli.commands.json_documents import split_documents
 from klamm.cli.commands.parts import (
@@ -34,6 +35,7 @@ from klamm.client.key_placement import AUTO, PARTITIONERS, SAME, find_placement
 from klamm.client.partitioners import HASHES, JAVA
 from klamm.client.producing import NewRecord, Producer
 from klamm.client.routing import NoSuchPartition, find_topic
+from klamm.findings import Kind
 from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import KafkaError
 from klamm.record_tools.number_sets import EVERY_NUMBER, NumberSet
@@ -49,6 +51,10 @@ if TYPE_CHECKING:
 
 _Read = Callable[[bytes | None, bytes, Any], NewRecord | None]
 
+_KINDS: Final = (
+    Kind.FOREIGN_SCHEMA, Kind.UNENCODED, Kind.OTHER_MESSAGE, Kind.KEY_PLACEMENT, Kind.ORDER, Kind.OWN_RECORDS,
+    Kind.RETENTION, Kind.INPUT_FORMAT, Kind.UNCHECKED_SCHEMA,
+)  # fmt: skip
 _EPILOG: Final = f"""\
 Each line is sent without its line ending. With --json, a line is a record as `klamm consume --json` or `kcat -J` prints
 it, or the console exports it; only "value" is required. The command stops at the first invalid line or rejected record,
@@ -110,6 +116,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-Z", "--tombstone", action="store_true", help="send empty values as null")
     parser.add_argument("-z", "--compression", choices=NAMES, default="none", help="the codec (default: none)")
     parser.add_argument("--acks", choices=("all", "-1", "1"), default="all", help="1 waits only for the leader")
+    add_allow_argument(parser, *_KINDS)
     add_registry_argument(parser, "encode keys and values")
     for part in PARTS:
         parser.add_argument(f"--{part}-schema", type=not_empty, metavar="SCHEMA", help=f"the schema of the {part}s")
@@ -163,15 +170,7 @@ def _produce(client: Client, args: argparse.Namespace) -> int:
     )
     if acks == -1:
         client.run(producer.make_idempotent())
-    plan = WritePlan(
-        args.topic,
-        count,
-        partitioner,
-        is_chosen=args.partitioner in HASHES,
-        is_detected=args.partitioner == AUTO,
-        checks_keys=args.partition is None,
-        accepts_partitions=args.partitioner == SAME,
-    )
+    plan = WritePlan(args.topic, count, SAME if args.partitioner == SAME else partitioner, args.partition is None)
     with closing(InputWarnings(client, args, plan, schemas)) as warnings:
         warnings.check.target.placement = placement
         noun = "document" if args.documents else "line"
@@ -211,7 +210,6 @@ def _send_input(sender: LineProducer, warnings: InputWarnings, schemas: SchemaIn
         raise ValueError(error) from None
     except MemoryError:
         raise ValueError("a line of the input does not fit into memory") from None
-    warnings.check_end()
     if sender.is_input_too_short:
         report("the input ends before the last range of --lines: is it the same input as before?")
     return 0

@@ -11,14 +11,15 @@ from urllib.parse import quote
 from uuid import UUID
 
 from klamm.client.operation import LOOKUP_CLIENT_ID
+from klamm.client.partitioners import JAVA
 from klamm.client.producing import NewRecord, Producer
 from klamm.console.errors import ConsoleError
 from klamm.console.parameters import Parameters
+from klamm.findings import Kind
 from klamm.kproto.errors import KafkaError
 from klamm.record_tools.formats import NUMBERS
 from klamm.record_tools.write_check.check import WriteCheck
 from klamm.record_tools.write_check.facts import WritePlan
-from klamm.record_tools.write_check.verdicts import Doubt
 from klamm.runtime.steps import Pace
 from klamm.schemas.budget import Budget
 from klamm.schemas.exact_json import decimal_of, read_exact, write_exact
@@ -48,7 +49,7 @@ _FORMATS: Final = ("text", "json", *NUMBERS, "uuid", "base64", "hex")
 _OF_SCHEMA: Final = ("subject", "message", "like")
 _OFFERS_MAX: Final = 50
 _LOOKUP_TIMEOUT_MS: Final = 2000
-_ADVICE: Final = {Doubt.DEFAULT_PARTITIONER: "To follow the topic's records, enter the partition"}
+_ADVICE: Final = {Kind.KEY_PLACEMENT: "To follow the topic's records, enter the partition"}
 
 
 class Producing:
@@ -74,7 +75,8 @@ class Producing:
         now_ms = cluster.broker.kafka_clock.time_ms()
         timestamp = parameters.number("timestamp", now_ms)
         given_ms = None if timestamp == now_ms else timestamp
-        check = WriteCheck(WritePlan(topic.name, len(topic.partitions), checks_keys=not chosen), lookups.run, _ADVICE)
+        plan = WritePlan(topic.name, len(topic.partitions), JAVA, checks_keys=not chosen)
+        check = WriteCheck(plan, lookups.run, _ADVICE)
         warnings: list[str] = []
         _refuse_accidental_tombstone(parameters)
         producer, records, size = Producer(topic.name, 0), list[NewRecord](), 0
@@ -89,7 +91,7 @@ class Producing:
             records.append(NewRecord(index, key, value, headers, given_ms))
             size += len(key or b"") + len(value or b"")
             if len(records) == _SENT_RECORDS or size >= _SENT_BYTES or number == copies - 1:
-                warnings += yield from check.before_writing(records, now_ms)
+                warnings += [each.text for each in (yield from check.before_writing(records, now_ms))]
                 for result in (yield from cluster.run(producer.produce(records, timestamp))):
                     if isinstance(result, KafkaError):
                         raise result

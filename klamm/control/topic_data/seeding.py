@@ -96,17 +96,17 @@ def _check(
     context: NodeContext, name: str, count: int, rows: Rows, records: Sequence[NewRecord], is_count_guessed: bool
 ) -> Work[None]:
     """Log the write check's warnings. Only a dump's partitions and schema ids are in doubt: others are deliberate."""
+    from klamm.findings import Kind
     from klamm.record_tools.write_check.check import TargetRegistry, WriteCheck  # startup must not import these
     from klamm.record_tools.write_check.facts import WritePlan
-    from klamm.record_tools.write_check.verdicts import Doubt
 
     advice = {
-        Doubt.FOREIGN_SCHEMA: "Register the source's schemas with their ids, or declare the records in a TOML seed",
-        Doubt.RETENTION: "Set retention.ms to -1 to keep the seed's records",
-        Doubt.KEPT_PARTITIONS: "Declare the source's count, as in --topic {topic}:N",
+        Kind.FOREIGN_SCHEMA: "Register the source's schemas with their ids, or declare the records in a TOML seed",
+        Kind.RETENTION: "Set retention.ms to -1 to keep the seed's records",
+        Kind.KEY_PLACEMENT: "Declare the source's count, as in --topic {topic}:N",
     }
     is_dump = bool(rows.line_numbers)
-    plan = WritePlan(name, count, checks_keys=is_dump, is_count_guessed=is_count_guessed, is_empty=True)
+    plan = WritePlan(name, count, checks_keys=is_dump, is_empty=True)
     has_registry = "registry" in context.services
     check = WriteCheck(
         plan, context.run, advice, lambda: TargetRegistry(context.schemas.fresh() if has_registry else None)
@@ -118,5 +118,5 @@ def _check(
             check.records.add_foreign_ids(chunk, [item if isinstance(item, dict) else {} for item in items])
         yield from check.records.add_records(chunk)
         yield
-    for warning in (yield from check.before_writing([], context.clock.time_ms())):
-        log.warning("%s", warning)
+    for finding in (yield from check.before_writing([], context.clock.time_ms())):
+        log.warning("%s", finding.text)

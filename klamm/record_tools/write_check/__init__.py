@@ -1,6 +1,7 @@
-"""Warns before records are written if they would lose their meaning, for `produce`, `copy`, seeds and the console.
+"""Finds out before a write whether records would lose their meaning, for `produce`, `copy`, seeds and the console.
 
-It checks four things: schema ids, retention, key placement and order. `facts.py` collects what the records show,
-`target_queries.py` asks the target only what those records make relevant, and `verdicts.py` judges both without I/O.
-Begin with `check.py`, which connects them. Nothing here changes or refuses a record.
+It checks four things: schema ids, retention, key placement and order. `facts.py` collects what the records show, and
+`target_queries.py` asks the target only what those records make relevant. Two modules decide without I/O: `choices.py`
+what the evidence settles, such as the partitioner, and `verdicts.py` which findings remain. Begin with `check.py`,
+which connects them. The caller enforces the findings (`klamm/findings.py`).
 """

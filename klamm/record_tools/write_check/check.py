@@ -8,11 +8,14 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from klamm.client.key_placement import KeyPlacement
 from klamm.client.operation import ReadClock
+from klamm.client.partitioners import HASHES, JAVA
 from klamm.client.permissions import MAY_DESCRIBE_CONFIGS, MAY_READ, with_permissions
+from klamm.findings import Finding, Kind
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.record_tools.write_check import target_queries
+from klamm.record_tools.write_check.choices import learn_partitioner
 from klamm.record_tools.write_check.facts import InputFacts, SchemaTag, TargetFacts, TopicSettings, WritePlan
-from klamm.record_tools.write_check.verdicts import Doubt, judge, partition_with_own_offset
+from klamm.record_tools.write_check.verdicts import judge, judge_schemas
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -26,6 +29,8 @@ R = TypeVar("R")
 _FAILURES: Final = (KafkaError, ProtocolError, OSError, ValueError)
 _BUDGET_MS: Final = 2000
 """No further lookup begins once the earlier ones have taken this long, so a frozen broker costs only one timeout."""
+_OWN_SAMPLES: Final = 4
+"""How many of a dump's records are looked for in a topic of their source's name. Each costs a fetch."""
 
 
 class TargetRegistry(NamedTuple):
@@ -36,12 +41,15 @@ class TargetRegistry(NamedTuple):
 
 
 class WriteCheck:
-    """Checks the records for one topic. Call `before_writing` with each chunk of them.
+    """Checks the records for one topic. Call `before_writing` with each chunk of them, and enforce its findings.
+
+    To judge an input as a whole, pass all chunks before the first is sent. Memory does not grow with them.
 
     - `run` runs a lookup. It should not retry, and should use connections that a test does not observe.
-    - `advice` has the way out for some doubts, with the placeholders `{topic}`, and `{part}` for "key" or "value".
+    - `advice` has the remedy for some kinds of findings, with the placeholder `{topic}`.
     - `find_registry` is called once, and only if records have schema ids.
     - `records` takes further facts, such as where a dump's records come from.
+    - `partitioner` is the one for the producer. If the plan names none, it is learned when the first key arrives.
 
     A lookup never fails the write, and is left out if the user lacks its permission, because a denial is audited.
     """
@@ -50,32 +58,37 @@ class WriteCheck:
         self,
         plan: WritePlan,
         run: Callable[[Operation[Any]], Work[Any]],
-        advice: Mapping[Doubt, str],
+        advice: Mapping[Kind, str],
         find_registry: Callable[[], TargetRegistry] = TargetRegistry,
     ) -> None:
         self._plan, self._run, self._advice, self._find_registry = plan, run, advice, find_registry
         self.records = InputFacts(plan)
         self.target = TargetFacts()
+        self.partitioner = plan.partitioner if plan.partitioner in HASHES else JAVA
+        self._has_partitioner = plan.partitioner in HASHES
         self._spent_ms = 0.0
         self._permissions: int | None = None
         self._registry: TargetRegistry | None = None
         self._asked_tags: set[tuple[SchemaTag, bool]] = set()
         """Each tag with its `may_be_chance`, because later records can settle that."""
-        self._reported: set[tuple[Doubt, str]] = set()
+        self._reported: set[Kind] = set()
 
-    def before_writing(self, records: Sequence[NewRecord], now_ms: int) -> Work[list[str]]:
-        """Add the next records, and return the new warnings."""
+    def before_writing(self, records: Sequence[NewRecord], now_ms: int) -> Work[list[Finding]]:
+        """Add the next records, and return the first finding of each kind that is new."""
         yield from self.records.add_records(records)
         yield from self._ask_topic()
         if self.records.schema_uses or self.records.default_messages:
-            yield from self._ask_about_schemas(now_ms)
-        warnings = []
-        for doubt, text, part in judge(self._plan, self.records, self.target, now_ms):
-            if (doubt, part) not in self._reported:
-                self._reported.add((doubt, part))
-                advice = self._advice.get(doubt, "").format(part=part, topic=self._plan.topic)
-                warnings.append(f"{text}. {advice}" if advice else text)
-        return warnings
+            yield from self._ask_about_schemas()
+        if not self._has_partitioner and self.records.hashed_keys and self.target.placement is not None:
+            self.partitioner = learn_partitioner(self.target.placement, self.records.kept_keys)
+            self._has_partitioner = True
+        findings = []
+        for kind, text in judge(self._plan, self.partitioner, self.records, self.target, now_ms):
+            if kind not in self._reported:
+                self._reported.add(kind)
+                advice = self._advice.get(kind, "").format(topic=self._plan.topic)
+                findings.append(Finding(kind, f"{text}. {advice}" if advice else text))
+        return findings
 
     def _ask_topic(self) -> Work[None]:
         records, target = self.records, self.target
@@ -85,21 +98,19 @@ class WriteCheck:
             target.settings = TopicSettings()
             if is_permitted:
                 target.settings = yield from self._ask(target_queries.topic_settings(topic), target.settings)
-        if records.own_records and target.end_offsets is None:
-            target.end_offsets = yield from self._ask(target_queries.end_offsets(topic, count), {})
-        if target.is_other_topic is None and (index := partition_with_own_offset(records, target)) is not None:
-            target.is_other_topic = False
+        if records.first_own and target.has_own_record is None:
+            target.has_own_record = False
             if (yield from self._has_readable_records()):
-                lookup = target_queries.has_other_record(topic, index, records.own_records[index])
-                target.is_other_topic = yield from self._ask(lookup, False)
+                # Retention and compaction delete a partition's first records, so its last ones tell more.
+                pairs = zip(records.last_own.values(), records.first_own.values(), strict=True)
+                samples = [each for pair in pairs for each in pair][:_OWN_SAMPLES]
+                target.has_own_record = yield from self._ask(target_queries.has_any(topic, samples), False)
         if (records.hashed_keys or records.kept_keys.key_count) and target.placement is None:
             target.placement = KeyPlacement(topic, count)
             if (yield from self._has_readable_records()):
                 target.placement = yield from self._ask(target_queries.recent_keys(topic, count), target.placement)
-            elif self._permissions and not self._plan.is_empty:
-                target.placement.is_readable = False
 
-    def _ask_about_schemas(self, now_ms: int) -> Work[None]:
+    def _ask_about_schemas(self) -> Work[None]:
         records, target, topic = self.records, self.target, self._plan.topic
         if self._registry is None:
             self._registry = self._find_registry()
@@ -110,7 +121,7 @@ class WriteCheck:
                 continue
             self._asked_tags.add((tag, use.may_be_chance))
             try:
-                if use.may_be_chance and (yield from target_queries.has_subject(schemas, f"{topic}-{tag.part}")):
+                if not use.fingerprint and (yield from target_queries.has_subject(schemas, f"{topic}-{tag.part}")):
                     target.parts_with_subject.add(tag.part)
                 if not use.is_long_key(tag.part) or tag.part in target.parts_with_subject:
                     target.registered[tag] = yield from target_queries.registered(schemas, topic, tag, use)
@@ -118,7 +129,7 @@ class WriteCheck:
                 schemas, self._registry = None, TargetRegistry()  # each further id would wait for it again
                 target.is_registry_unknown = True
         # The target's own records can dispel a doubt about an id, so they are read only if there is one.
-        if target.recent_tags is None and (records.default_messages or self._doubts_a_schema(now_ms)):
+        if target.recent_tags is None and (records.default_messages or any(judge_schemas(self._plan, records, target))):
             target.recent_tags = {}
             if (yield from self._has_readable_records()):
                 target.recent_tags = yield from self._ask(
@@ -130,10 +141,6 @@ class WriteCheck:
                 with suppress(*_FAILURES):
                     names = yield from target_queries.messages_in(schemas, topic, part, target.recent_tags)
                     target.recent_messages[part] = names
-
-    def _doubts_a_schema(self, now_ms: int) -> bool:
-        findings = judge(self._plan, self.records, self.target, now_ms)
-        return any(each.doubt in (Doubt.FOREIGN_SCHEMA, Doubt.UNCHECKED_SCHEMA) for each in findings)
 
     def _has_readable_records(self) -> Work[bool]:
         return not self._plan.is_empty and (yield from self._is_permitted(MAY_READ))

@@ -6,8 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.client.key_placement import KEY_BYTES_MAX, KeyPlacement
-from klamm.client.partitioners import HASHES, JAVA
+from klamm.client.key_placement import AUTO, KEY_BYTES_MAX, KeyPlacement
 from klamm.schemas.exported_records import source_digest
 from klamm.schemas.record_json import PARTS, apparent_schema_id
 from klamm.schemas.wire_prefix import ID_BYTES, naming_header, read_header
@@ -37,17 +36,9 @@ class WritePlan(NamedTuple):
 
     topic: str
     partition_count: int
-    partitioner: str = JAVA
+    partitioner: str = AUTO
     """Places the records that have a key and no partition. SAME means that the user wants the partitions kept."""
-    is_chosen: bool = False
-    """Whether the user has named the partitioner."""
-    is_detected: bool = False
-    """Whether the partitioner was chosen from the target's keys."""
     checks_keys: bool = True
-    accepts_partitions: bool = False
-    """Whether the user has dismissed doubts about kept partitions. Only a key that the target has elsewhere counts."""
-    is_count_guessed: bool = False
-    """Whether the target was created with just enough partitions for the records."""
     is_empty: bool = False
     """Whether the target is known to have no records, so that it need not be read."""
 
@@ -61,8 +52,11 @@ class Origin(NamedTuple):
 
 
 class OwnRecord(NamedTuple):
+    """A record that comes from a topic with the target's name, and its place there."""
+
+    partition: int
     offset: int
-    timestamp_ms: int | None
+    record: NewRecord
 
 
 class Reversal(NamedTuple):
@@ -119,11 +113,10 @@ class InputFacts:
 
     def __init__(self, plan: WritePlan) -> None:
         self._plan = plan
-        self.is_complete = False
         self.kept_keys = KeyPlacement(plan.topic, plan.partition_count)
         """The first keys of the records that come with a partition."""
-        self.hashed_keys: dict[bytes, int] = {}
-        """The first keys of the other records, with the partitions that the partitioner gives them."""
+        self.hashed_keys: set[bytes] = set()
+        """The first keys of the other records."""
         self.oldest_ms: int | None = None
         self.is_in_time_order = True
         """Whether all records have timestamps, and these never go backwards."""
@@ -132,8 +125,9 @@ class InputFacts:
         self.has_new_partitions = False
         self.reversal: Reversal | None = None
         self.split_key: SplitKey | None = None
-        self.own_records: dict[int, OwnRecord] = {}
-        """The first record of each partition, among those that come from a topic with the target's name."""
+        self.first_own: dict[int, OwnRecord] = {}
+        self.last_own: dict[int, OwnRecord] = {}
+        """Each partition's first and last record, among those that come from a topic with the target's name."""
         self.schema_uses: dict[SchemaTag, SchemaUse] = {}
         self.default_messages: dict[str, str] = {}
         """For "key" and "value", the Protobuf message that is written only because it is its file's first."""
@@ -164,16 +158,13 @@ class InputFacts:
 
     def _add_key(self, key: bytes | None, partition: int | None) -> bool:
         """Return whether the key is new."""
-        plan = self._plan
         if partition is not None:
             known_count = self.kept_keys.key_count
             self.kept_keys.add(key, partition)
             return self.kept_keys.key_count > known_count
         if not key or len(key) > KEY_BYTES_MAX or key in self.hashed_keys:
             return False
-        self.hashed_keys[key] = HASHES[plan.partitioner](key) % plan.partition_count
-        if plan.is_chosen or plan.is_detected:  # the target's keys judge such a partitioner, so one key is enough
-            self._keys_left = 1
+        self.hashed_keys.add(key)
         return True
 
     def add_source_keys(self, topic: str | None, partition: int, keys: Sequence[bytes | None]) -> None:
@@ -199,7 +190,9 @@ class InputFacts:
         for (topic, partition), indexes in indexes_by_source.items():
             offsets = [rows[index]["offset"] for index in indexes]
             if topic == self._plan.topic:
-                self.own_records.setdefault(partition or 0, OwnRecord(offsets[0], records[indexes[0]].timestamp_ms))
+                source = partition or 0
+                self.first_own.setdefault(source, OwnRecord(source, offsets[0], records[indexes[0]]))
+                self.last_own[source] = OwnRecord(source, offsets[-1], records[indexes[-1]])
             if partition is not None:
                 self.add_source_keys(topic, partition, [records[index].key for index in indexes])
                 if {records[index].partition for index in indexes} - {partition, None}:  # as with `produce -p`
@@ -291,7 +284,6 @@ class TopicSettings(NamedTuple):
     """`retention_ms` is -1 if the topic deletes nothing because of its age."""
 
     retention_ms: int = -1
-    replaces_timestamps: bool = False
 
 
 class TargetFacts:
@@ -299,9 +291,8 @@ class TargetFacts:
 
     def __init__(self) -> None:
         self.settings: TopicSettings | None = None
-        self.end_offsets: Mapping[int, int] | None = None
-        self.is_other_topic: bool | None = None
-        """Whether the target has another record at an offset that the input comes from."""
+        self.has_own_record: bool | None = None
+        """Whether the target still has one of the input's records, at the offset that the input names."""
         self.placement: KeyPlacement | None = None
         self.recent_tags: Mapping[SchemaTag, Mapping[bytes, Headers]] | None = None
         """The tags of the last records. Each has the distinct beginnings of its keys or values, with their headers."""

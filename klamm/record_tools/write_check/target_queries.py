@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from klamm.client.configs import TOPIC, describe_configs
 from klamm.client.key_placement import KeyPlacement, ReadLimit, read_recent
-from klamm.client.offsets import LATEST, list_offsets
+from klamm.client.offsets import log_ranges
 from klamm.client.reading import Reader
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.record_tools.write_check.facts import OwnRecord, Registered, SchemaTag, SchemaUse, TopicSettings, schema_tag
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 _SETTINGS: Final = ("cleanup.policy", "retention.ms", "message.timestamp.type")
 _READ_LIMIT: Final = ReadLimit(size_bytes=2 * 1024 * 1024, time_ms=500)
-"""A warning is not worth a long wait. This is enough for all recent records if they have up to 2 kB each."""
+"""A write must not wait long. This is enough for all recent records if they have up to 2 kB each."""
 _START_BYTES: Final = 16
 """Enough for a schema id and the indexes of a nested Protobuf message."""
 _NOT_FOUND: Final = 404
@@ -38,24 +38,24 @@ _WINDOW_BYTES: Final = (0, 8, 12, 16)
 def topic_settings(topic: str) -> Operation[TopicSettings]:
     described = yield from describe_configs(TOPIC, [topic], keys=_SETTINGS)
     settings = {row.name: row.value or "" for row in described.get(topic, ())}
-    deletes = "delete" in settings.get("cleanup.policy", "")
-    return TopicSettings(
-        retention_ms=int(settings.get("retention.ms") or -1) if deletes else -1,
-        replaces_timestamps=settings.get("message.timestamp.type") == "LogAppendTime",
+    # With LogAppendTime, a record's age counts from its arrival.
+    deletes = (
+        "delete" in settings.get("cleanup.policy", "") and settings.get("message.timestamp.type") != "LogAppendTime"
     )
+    return TopicSettings(int(settings.get("retention.ms") or -1) if deletes else -1)
 
 
-def end_offsets(topic: str, partition_count: int) -> Operation[dict[int, int]]:
-    ends = yield from list_offsets([(topic, index) for index in range(partition_count)], LATEST, is_partial=True)
-    return {index: end.offset for (_, index), end in ends.items()}
-
-
-def has_other_record(topic: str, index: int, own: OwnRecord) -> Operation[bool]:
-    """Return whether the record at an offset has another timestamp. One that has been deleted tells nothing."""
-    if own.timestamp_ms is None:
-        return False
-    reader = Reader({(topic, index): own.offset}, {(topic, index): own.offset + 1}, reset=None)
-    return any(each.record.timestamp != own.timestamp_ms for each in (yield from reader.read(wait_ms=100)))
+def has_any(topic: str, candidates: Sequence[OwnRecord]) -> Operation[bool]:
+    """Return whether the topic has one of the records at its offset. An edited record is another one."""
+    ranges = yield from log_ranges(list({(topic, each.partition) for each in candidates}), is_partial=True)
+    for index, offset, own in candidates:
+        start, end = ranges.get((topic, index), (0, 0))
+        if start <= offset < end:
+            reader = Reader({(topic, index): offset}, {(topic, index): offset + 1}, reset=None)
+            for _, stored, _ in (yield from reader.read(wait_ms=100)):
+                if (stored.key, stored.value) == (own.key, own.value) and own.timestamp_ms in (None, stored.timestamp):
+                    return True
+    return False
 
 
 def _read_some(topic: str, partition_count: int, visit: Callable[[Consumed], object]) -> Operation[None]:

@@ -1,0 +1,41 @@
+"""Decides how to write records so that they keep their meaning, where the facts settle that. This module has no I/O."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from klamm.client.key_placement import TELLING_KEYS, KeyPlacement
+
+_KAFKA_RETENTION_MS: Final = 7 * 86_400_000
+
+
+def learn_partitioner(target: KeyPlacement, source: KeyPlacement | None = None) -> str:
+    """Return the partitioner that explains the target's keys best. The source's keys settle a tie, and then Java's."""
+    if source is None:
+        return target.best()
+    return target.best(source.fitting or [source.best()])
+
+
+def partitions_fit(kept: KeyPlacement, target: KeyPlacement) -> bool:
+    """Return whether records may keep their source's partitions. `kept` has their keys, with the target's count.
+
+    Keys that no partitioner explains keep their partitions too, because a custom partitioner looks like that.
+    """
+    if kept.highest_index >= kept.partition_count or kept.contradicts(target):
+        return False
+    if any(target.other_partition(key, index) is not None for key, index in kept.keys):
+        return False
+    if kept.fitting:
+        return True
+    if target.confirms_partition_count:  # the target's producers use a usual partitioner, and the source's did not
+        return False
+    if kept.highest_index + 1 == kept.partition_count:  # as many partitions, even if the source once had fewer
+        return True
+    # A few keys that a smaller source explains are placed again. Among many, one may have been placed by hand.
+    return kept.unexplained(kept.best()) > kept.key_count // TELLING_KEYS
+
+
+def settings_for_load(oldest_ms: int | None, now_ms: int, retention_ms: int = _KAFKA_RETENTION_MS) -> dict[str, str]:
+    """Return the settings with which a new topic keeps its records. `retention_ms` is what it would get otherwise."""
+    is_too_old = oldest_ms is not None and 0 <= retention_ms < now_ms - oldest_ms
+    return {"retention.ms": "-1"} if is_too_old else {}
