@@ -210,7 +210,7 @@ class RecordPrinter:
         """Create a printer that stops after `limit` records, or after `idle_s` seconds without a record."""
         self.count = 0
         self.has_timed_out = False
-        self._text, self._limit, self._idle_s = text, limit, idle_s
+        self.text, self._limit, self._idle_s = text, limit, idle_s
         self._signals = StopSignals()
 
     def run(self, client: Client, consumer: Consumer | ShareConsumer, choose: Chooser = _first) -> int:
@@ -250,7 +250,7 @@ class RecordPrinter:
         data = bytearray()
         try:
             for consumed in records:
-                data += self._text(consumed)
+                data += self.text(consumed)
                 self.count += 1
         finally:  # if a record cannot be formatted, still write the earlier ones
             while data:  # with PYTHONUNBUFFERED, a signal can cause a partial write

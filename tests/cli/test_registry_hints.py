@@ -6,8 +6,6 @@ import pytest
 
 from klamm.cli.commands import registry_hints as hints
 from klamm.cli.connecting import access_of, open_client, parse_bootstrap
-from klamm.client.reading import Consumed
-from klamm.client.registry_lookup import last_record
 from klamm.testing import Cluster
 
 ARGS = Namespace(registry=None, command_config=None)
@@ -27,14 +25,13 @@ def connect(cluster):
 
 
 def both(client, topic, args=ARGS):
-    consumed = Consumed((topic, 0), client.run(last_record(topic)), False)
-    return hints.hint_for_produce(client, args, topic), hints.hint_for_consume(client, args, consumed)
+    return (hints.hint_for_produce(client, args, topic),)
 
 
 def test_hints_name_the_brokers_registry_or_else_what_the_records_show(monkeypatch):
     with Cluster(registry=True, seed=SEED) as cluster, connect(cluster) as client:
         assert all(hint.endswith(f"pass --registry {cluster.registry_url}") for hint in both(client, "typed"))
-        assert both(client, "long") == both(client, "typed", Namespace(registry="")) == ("", "")
+        assert both(client, "long") == both(client, "typed", Namespace(registry="")) == ("",)
         assert not hints.is_confirmed(hints.find_registry(client)._replace(cluster_id="other"), 30)
         monkeypatch.setattr(hints, "find_registry", lambda client: None)  # as with Apache Kafka
         assert all("looks like schema id 1" in hint and "URL of your" in hint for hint in both(client, "typed"))

@@ -14,6 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.commands.consume_notices import Notices, UnknownSchemaIds
 from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_schemas, selection_of
+from klamm.cli.commands.own_registry import OwnRegistry
+from klamm.cli.commands.own_schemas import OwnSchemas
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
     POSITIONS,
@@ -35,7 +37,6 @@ from klamm.client.consumer import Consumer
 from klamm.client.offsets import Position
 from klamm.client.reading import Consumed
 from klamm.schemas.exact_json import json_bytes, write_exact
-from klamm.schemas.record_json import to_json
 from klamm.system.plain_text import plain
 
 if TYPE_CHECKING:
@@ -45,7 +46,8 @@ if TYPE_CHECKING:
 _EPILOG: Final = f"""\
 Prints one value per line, and an empty line for null. On a terminal, control characters are escaped. A group resumes
 at its committed offsets, and commits only what was printed or filtered out. It exits on Ctrl-C or a closed pipe.
-With --registry, keys and values with a schema id are printed as JSON. So is Protobuf with --value-proto.
+Keys and values with a schema id are printed as JSON, with --registry or the broker's own. So is Protobuf with
+--value-proto. Without these options, --json keeps the raw bytes.
 
 {FILTERS}
 
@@ -144,13 +146,20 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
         has_end=args.exit,
         wall_time_ms=now_ms(),
     )
-    source = open_schemas(args)
-    printer = RecordPrinter(_text(args, source), args.max_messages, args.idle)
-    notices = Notices(client, args)
-    choice = _Choice(args, source, notices)
+    source, own = open_schemas(args), OwnSchemas(OwnRegistry(client, args))
+    printer = RecordPrinter(_text(args, source, own), args.max_messages, args.idle)
+    notices = Notices(own, args)
+    has_own_filter_source = source is None and args.filter and own.registry.url
+    choice = _Choice(args, own.registry.connection if has_own_filter_source else source, notices)
+
+    def choose(records: list[Consumed], limit: int | None) -> list[Consumed]:
+        if source is None and not args.json and own.begins_decoding(records):
+            printer.text = _text(args, own.registry.connection, own)
+        return choice.choose(records, limit)
+
     try:
         with closing(notices):
-            status = printer.run(client, consumer, choice.choose)
+            status = printer.run(client, consumer, choose)
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes stdout again at exit
         with suppress(BrokenPipeError):  # after `2>&1`
@@ -200,7 +209,7 @@ class _Choice:
         return chosen
 
 
-def _text(args: argparse.Namespace, source: SchemaSource | None) -> Callable[[Consumed], bytes]:
+def _text(args: argparse.Namespace, source: SchemaSource | None, own: OwnSchemas) -> Callable[[Consumed], bytes]:
     def for_terminal(data: bytes) -> bytes:
         return plain(data.decode(errors="backslashreplace")).encode()
 
@@ -217,7 +226,7 @@ def _text(args: argparse.Namespace, source: SchemaSource | None) -> Callable[[Co
         return (one.record.value or b"") + b"\n"
 
     def json_line(one: Consumed) -> bytes:
-        return shown(to_json(one).encode()) + b"\n"
+        return shown(own.json_line(one).encode()) + b"\n"
 
     if source is None:
         if args.json:

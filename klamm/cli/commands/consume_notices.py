@@ -9,11 +9,10 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Final
 
+from klamm.cli.commands.own_schemas import OwnSchemas
 from klamm.cli.commands.parts import registry_url
-from klamm.cli.commands.registry_hints import hint_for_consume
 from klamm.cli.connecting import report
 from klamm.cli.progress import file_size, progress_bar
-from klamm.client.blocking import Client
 from klamm.client.reading import Consumed
 from klamm.schemas.record_json import apparent_schema_id
 
@@ -27,8 +26,8 @@ _WAITING_S: Final = 0.4
 
 
 class Notices:
-    def __init__(self, client: Client, args: argparse.Namespace) -> None:
-        self._client = client
+    def __init__(self, own: OwnSchemas, args: argparse.Namespace) -> None:
+        self._own = own
         self._schema_checks_left = _SCHEMA_CHECKS
         self._args = args
         self._is_to_file = file_size(sys.stdout) is not None
@@ -43,7 +42,7 @@ class Notices:
     def on_poll(self, records: list[Consumed], printed: list[Consumed]) -> None:
         """Update the terminal, before a poll's records are printed."""
         self._check_schemas(records)
-        if self._checks_line_breaks:
+        if self._checks_line_breaks and not self._own.is_decoding:
             self._check_line_breaks(printed)
         read_count = len(records)
         self._read_count += read_count
@@ -66,7 +65,7 @@ class Notices:
     def _check_schemas(self, records: list[Consumed]) -> None:
         for each in records[: self._schema_checks_left]:
             self._schema_checks_left -= 1
-            if hint := hint_for_consume(self._client, self._args, each):
+            if hint := self._own.hint(each, is_json=self._args.json):
                 self._schema_checks_left = 0
                 report(hint)
                 return

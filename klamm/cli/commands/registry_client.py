@@ -30,7 +30,8 @@ class RegistryClient:
     Raises ValueError for invalid options, OSError if no registry responds, and ProtocolError if a request is refused.
     """
 
-    def __init__(self, urls: str, args: argparse.Namespace) -> None:
+    def __init__(self, urls: str, args: argparse.Namespace, agent: str = "") -> None:
+        self._agent = agent
         self.command_config: str | None = args.command_config
         self._settings = settings = read_settings(args.command_config)
         own = {name.removeprefix(_PREFIX): text for name, text in settings.items() if name.startswith(_PREFIX)}
@@ -104,7 +105,9 @@ class RegistryClient:
         for url in list(self._urls):
             try:
                 method, body = request.method, request.body
-                return send(url, self._tls, self._timeout_s, method, target, body, self._authorization)[:2]
+                return send(
+                    url, self._tls, self._timeout_s, method, target, body, self._authorization, agent=self._agent
+                )[:2]
             except OSError as error:
                 failures.append(f"{url}: {error.strerror or error}")
                 self._urls.append(self._urls.pop(0))

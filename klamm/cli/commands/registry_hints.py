@@ -16,7 +16,6 @@ from klamm.cli.commands.parts import registry_url
 from klamm.cli.connecting import parse_bootstrap
 from klamm.client.blocking import Client
 from klamm.client.operation import LOOKUP_CLIENT_ID
-from klamm.client.reading import Consumed
 from klamm.client.registry_lookup import NamedRegistry, last_record, named_registry
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.records import Record
@@ -50,21 +49,6 @@ def hint_for_produce(client: Client, args: argparse.Namespace, topic: str) -> st
         if evidence:
             return f"{evidence}, but the input is sent as it is: to encode it, {_advice(registry)}"
     return ""
-
-
-def hint_for_consume(client: Client, args: argparse.Namespace, consumed: Consumed) -> str:
-    """Return what to pass if the record appears to have a schema. Otherwise return ""."""
-    topic, _ = consumed.partition
-    evidence = _record_evidence(consumed.record, topic)
-    if _has_chosen(args) or not evidence:
-        return ""
-    registry = None
-    with suppress(*_FAILURES), client.for_lookups(_TIMEOUT_S, retry_s=0) as own:
-        registry = find_registry(own)
-    purpose = "to decode such records"
-    if getattr(args, "json", False):
-        purpose += ", and to keep their schemas in a cluster with another registry"
-    return f"{evidence}: {purpose}, {_advice(registry)}"
 
 
 def hint_for_other_registry(client: Client, named: RegistryClient) -> str:
