@@ -8,7 +8,7 @@ from graphlib import CycleError, TopologicalSorter
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.schemas.files.folders import Folders
-from klamm.schemas.files.text import read_schema
+from klamm.schemas.files.text import read_schema, unwrap
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -60,7 +60,14 @@ class Loader:
         self._texts: dict[str, str] = {}
 
     def load(self, kind: str, path: str) -> LoadedSchema:
-        """Load a schema of the type AVRO, JSON or PROTOBUF. Raises ValueError or OSError."""
+        """Load an AVRO, JSON or PROTOBUF schema, or the one that the file wraps. Raises ValueError or OSError."""
+        if kind != "PROTOBUF" and (wrapped := unwrap(self._text(path), path)):
+            inner = Loader(self._included, self._last_folder)  # this loader's cache keeps the file's own text
+            kind, inner._texts[os.path.realpath(path)] = wrapped
+            return inner._load(kind, path)
+        return self._load(kind, path)
+
+    def _load(self, kind: str, path: str) -> LoadedSchema:
         folders = Folders([*self._included, os.path.dirname(path) or os.curdir, self._last_folder], self._text)
         read_source, verb = _source_reader(kind), _VERBS[kind]
         subjects = {os.path.realpath(path): ""}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from typing import Final
 
@@ -15,6 +16,11 @@ _BYTES_MAX: Final = 16 * MIB
 """The largest request that klamm's registry can accept. By default, a registry stores schemas of up to 1 MiB."""
 _DEPTH_MAX: Final = 1000
 """The limit for nested brackets. The registry has lower limits, but takes seconds to parse a huge file first."""
+_WRAPPER_FIELDS: Final = frozenset(
+    ("schema", "schemaType", "type", "references", "subject", "version", "id", "guid", "metadata", "ruleSet", "ts", "deleted")
+)
+"""The fields of a registry's requests and responses, and of `klamm schemas show --json`."""
+_KINDS: Final = ("AVRO", "JSON", "PROTOBUF")
 
 
 def read_schema(path: str) -> str:
@@ -29,3 +35,22 @@ def read_schema(path: str) -> str:
         if depth > _DEPTH_MAX:
             raise ValueError(f"{path} is nested too deeply: the limit is {_DEPTH_MAX:,} levels of brackets")
     return text
+
+
+def unwrap(text: str, path: str) -> tuple[str, str] | None:
+    """Return the type and text of the schema in a registry's request or response, or None for any other file.
+
+    As a JSON Schema, such a file would be valid, and accept everything. Raises ValueError if it cannot be unwrapped.
+    """
+    try:
+        content = json.loads(text) if '"schema"' in text else None
+    except (ValueError, RecursionError):
+        return None
+    if not isinstance(content, dict) or "schema" not in content or not _WRAPPER_FIELDS.issuperset(content):
+        return None
+    kind = content.get("schemaType") or content.get("type") or "AVRO"
+    if kind not in _KINDS:  # such as a JSON Schema's "object"
+        return None
+    if not isinstance(content["schema"], str) or content.get("references"):
+        raise ValueError(f'{path} only wraps a schema: save the content of its field "schema" as a file of its own')
+    return kind, content["schema"]
