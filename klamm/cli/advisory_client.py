@@ -1,4 +1,4 @@
-"""Runs the requests that only prepare a warning, so that they neither delay a command nor disturb a test."""
+"""Runs the requests of the write check, so that they neither delay a command nor disturb a test."""
 
 from __future__ import annotations
 

@@ -6,6 +6,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from itertools import islice
 from typing import Final
 
 from klamm.client.offsets import log_ranges
@@ -25,6 +26,7 @@ _RECORDS_PER_PARTITION: Final = 50
 _EMPTY_READS_MAX: Final = 20
 """Ends the reading if a partition has lost its leader meanwhile."""
 _EARLIER_COUNT_MAX: Final = 128
+_SAMPLED_KEYS: Final = 50
 KEY_BYTES_MAX: Final = 1024
 """Longer keys are ignored, because hashing them in Python would block the event loop."""
 TELLING_KEYS: Final = 10
@@ -87,6 +89,18 @@ class KeyPlacement:
         """Return whether a partitioner would have put the key at `index` when the topic had fewer partitions."""
         hashed = HASHES[name](key)
         return any(hashed % count == index for count in self._earlier_counts)
+
+    def fitting_other_count(self) -> list[str]:
+        """Return the partitioners that explain the first keys with another partition count, as in a dump's source."""
+        counts = [
+            each for each in range(self.highest_index + 1, _EARLIER_COUNT_MAX + 1) if each != self.partition_count
+        ]
+        names = []
+        for name, key_hash in HASHES.items():
+            hashed = [(key_hash(key), indexes[0]) for key, indexes in islice(self._indexes.items(), _SAMPLED_KEYS)]
+            if any(all(number % count == index for number, index in hashed) for count in counts):
+                names.append(name)
+        return names
 
     def contradicts(self, other: KeyPlacement) -> bool:
         """Return whether both sets of keys fit a partitioner, but not the same one."""

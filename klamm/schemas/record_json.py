@@ -43,7 +43,7 @@ SCHEMA_TYPES: Final = {".avsc": "AVRO", ".proto": "PROTOBUF", ".json": "JSON"}
 """Schema types by file extension."""
 _OF_SCHEMAS: Final = ("key_schema", "value_schema", "key_fingerprint", "value_fingerprint", "error")
 _FIELDS: Final = ("topic", "partition", "offset", "timestamp", "key", "value", "headers")
-_KNOWN_FIELDS: Final = frozenset((*_FIELDS, *_OF_SCHEMAS))
+KNOWN_FIELDS: Final = frozenset((*_FIELDS, *_OF_SCHEMAS))
 _SCHEMA_FIELDS: Final = {f"{part}_schema": part for part in PARTS}
 _BINARY_NUMBER_BYTES: Final = (2, 4, 8)
 _RECENT_SECONDS: Final = range(10**9, 4 * 10**9)
@@ -226,7 +226,7 @@ def from_object(row: Any) -> NewRecord:
 
     Keys and values that are objects, arrays or numbers are sent as JSON.
     """
-    if not isinstance(row, dict) or "value" not in row or not _KNOWN_FIELDS.issuperset(row):
+    if not isinstance(row, dict) or "value" not in row or not KNOWN_FIELDS.issuperset(row):
         raise ValueError(f'expected an object with "value", and no other fields than {", ".join(_FIELDS)}')
     for field, part in _SCHEMA_FIELDS.items():
         if row.get(field) not in (None, "none"):

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from klamm.cli.commands import registry_hints
+from klamm.cli.commands import own_registry
 from klamm.cli.main import main
 from klamm.handover import local_nodes
 from klamm.testing import Cluster, ClusterError
@@ -71,8 +71,8 @@ def counting(cluster, *apis):
     return {api: cluster.fault("count", api=api, optional=True) for api in apis}
 
 
-def test_hints_use_up_no_fault_rule_and_are_not_in_the_request_log(cluster, monkeypatch, capsys):
-    monkeypatch.setattr(registry_hints, "_TIMEOUT_S", 30)
+def test_the_own_registry_uses_up_no_fault_rule_and_is_not_in_the_request_log(cluster, monkeypatch, capsys):
+    monkeypatch.setattr(own_registry, "_TIMEOUT_S", 30)
     observed = []
     for declining in [], ["--registry="]:
         cluster.reset()
@@ -80,10 +80,10 @@ def test_hints_use_up_no_fault_rule_and_are_not_in_the_request_log(cluster, monk
         monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(b"5\n")))
         for command in ["consume", "typed", "--from-beginning", "-n", "1"], ["produce", "typed"]:
             assert main([*command, "-b", cluster.bootstrap_servers, *declining]) == 0
-        assert capsys.readouterr().err.count("pass --registry http") == (0 if declining else 2)
+        assert capsys.readouterr().out.startswith("1\n") == (not declining)
         observed.append(({api: rule.hits for api, rule in rules.items()}, [each["api"] for each in cluster.requests()]))
-    with_hints, without_hints = observed
-    assert with_hints == without_hints
+    with_registry, without_registry = observed
+    assert with_registry == without_registry
 
 
 def test_counting_the_last_records_uses_up_no_fault_rule(cluster):

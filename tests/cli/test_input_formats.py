@@ -61,22 +61,47 @@ def test_a_dump_of_kcat_keeps_every_byte(cluster, options):
 
 
 @pytest.mark.parametrize(
-    ("text", "advice"),
+    "text",
     [
-        (KCAT_DUMP, "pass --json"),
-        (b'{\n  "a": 1\n}\n', "pass --documents"),
-        (b'\r\n[\r\n  {"a": 1},\r\n  {"a": 2}\r\n]\r\n', "pass --documents"),
-        (b'{"a": 1,\n "b": 2}\n', "pass --documents"),
-        (b'{"a": 1\n{"a": 2}\n', ""),
-        (b"[2026-12-24] started\n[2026-12-24] stopped\n", ""),
-        (b'[{"a": 1}]\n[{"a": 2}]\n', ""),
-        (b"{\n", ""),
+        b'{"a": 1\n{"a": 2}\n',
+        b"[2026-12-24] started\n[2026-12-24] stopped\n",
+        b'[{"a": 1}]\n[{"a": 2}]\n',
+        b"{\n",
+        b'{"topic":"orders","partition":0,"offset":7,"timestamp":1,"value":"tea","reason":"a dead letter"}\n',
     ],
 )
-def test_by_default_each_line_is_a_value(cluster, text, advice):
-    done = klamm("produce", "t", stdin=text)
+def test_by_default_each_line_is_a_value(cluster, text):
+    assert klamm("produce", "t", stdin=text).err == ""
     assert values_in(cluster) == text.splitlines()
-    assert advice in done.err and bool(advice) == bool(done.err)
+
+
+ROW = {"topic": "old", "partition": 0, "offset": 0, "timestamp": 1, "key": None, "value": "tea", "headers": []}
+
+
+@pytest.mark.parametrize(
+    ("text", "values"),
+    [
+        (KCAT_DUMP, [value for _, _, value, _ in KCAT_RECORDS]),
+        (json.dumps(ROW).encode(), [b"tea"]),
+        (json.dumps(ROW, indent=2).encode(), [b"tea"]),
+        (json.dumps([ROW]).encode(), [b"tea"]),
+        (b'{\n  "a": 1\n}\n{\n  "a": 2\n}\n', [b'{"a":1}', b'{"a":2}']),
+        (b'{"a": 1,\n "b": 2}', [b'{"a":1,"b":2}']),
+        (b'\r\n[\r\n  {"a": 1},\r\n  {"a": 2}\r\n]\r\n', []),
+        (b"partition,offset,timestamp,key,value,headers\n0,0,1,,tea,\n", []),
+    ],
+)
+def test_a_dump_or_document_is_read_as_such_or_refused(cluster, text, values):
+    done = klamm("produce", "t", stdin=text)
+    assert values_in(cluster) == values and done.status == (0 if values else 1)
+    assert klamm("produce", "t", "--allow", "input-format", stdin=text).err == ""
+    assert values_in(cluster) == values + text.splitlines()
+
+
+def test_a_pipe_stops_at_a_document_that_arrives_line_by_line(cluster, monkeypatch):
+    monkeypatch.setattr("klamm.cli.commands.produce.input_chunks", lambda: iter([b"{\n", b'"a": 1\n', b"}\n"]))
+    done = klamm("produce", "t")
+    assert done.status == 1 and "--allow input-format" in done.err and "1 record produced" in done.err
 
 
 def test_documents_lose_only_their_whitespace(cluster):
@@ -88,8 +113,7 @@ def test_documents_lose_only_their_whitespace(cluster):
 @pytest.mark.parametrize("indent", [None, 2])
 def test_an_array_of_records(cluster, indent):
     text = json.dumps([{"key": "a", "value": 1}, {"value": 2}, {"valeu": 3}], indent=indent)
-    assert "pass --documents" in klamm("produce", "t", "--json", stdin=text).err
-    done = klamm("produce", "t", "--json", "--documents", stdin=text)
+    done = klamm("produce", "t", "--json", stdin=text)
     assert done.status == 2 and "document 3: expected" in done.err and "--lines 3-" in done.err
     assert values_in(cluster) == [b"1", b"2"]
 

@@ -87,13 +87,13 @@ def test_produce_stops_again_while_it_goes_on(cluster):
     assert values_in(cluster, "picky") == ["a", "b", "c"]
 
 
-def test_a_reversal_late_in_an_export_is_reported(cluster):
+def test_a_reversal_late_in_an_export_is_refused(cluster):
     rows = [
         {"topic": "t", "partition": 0, "offset": offset, "value": "x", "value_kind": "text"}
         for offset in (*range(1200), 7)
     ]
     done = klamm("produce", "late", "--json", stdin=lines_of(rows))
-    assert done.status == 0 and "offset 7 of t-0 follows 1199" in done.err
+    assert done.status == 1 and "--allow order" in done.err
 
 
 def test_a_faithful_round_trip_has_no_warning(cluster, tmp_path, caplog):
@@ -107,7 +107,7 @@ def test_a_faithful_round_trip_has_no_warning(cluster, tmp_path, caplog):
         assert (printed.err, restored.err, "partitions" in caplog.text) == ("", "", False)
 
 
-def test_an_import_warns_if_the_target_has_another_partitioner(cluster):
+def test_an_import_follows_a_target_that_has_another_partitioner(cluster):
     keyed = "".join(f"key-{number}:x\n" for number in range(30))
     for topic, partitioner in {"by-java": "java", "also-java": "java", "by-rd": "librdkafka"}.items():
         cluster.create_topic(topic, 3)
@@ -115,8 +115,9 @@ def test_an_import_warns_if_the_target_has_another_partitioner(cluster):
     lines = klamm("consume", "by-java", "--exit", "--json").out
     assert klamm("produce", "also-java", "--json", stdin=lines).err == ""
     cluster.fault("error", api="Fetch", topic="by-rd", error="TOPIC_AUTHORIZATION_FAILED")
-    assert "a key may be in two partitions" in klamm("produce", "by-rd", "--json", stdin=lines).err
+    assert klamm("produce", "by-rd", "--json", stdin=lines).status == 0
     assert klamm("consume", "by-rd", "--exit").status == 1  # the lookup has not used up the rule
+    assert len({(each.key, each.partition) for each in cluster.records("by-rd")}) == 30
 
 
 def test_offsets_without_partitions_are_not_a_reversal(cluster):

@@ -94,7 +94,7 @@ def test_keys_and_a_protobuf_message_with_an_import(cluster):
     expected = [(key + b"\2\2a", value + b"\n\6\n\4Zo\xc3\xab"), (None, value), (key + b"\0", None)]
     assert [record[1:3] for record in stored(cluster, "keyed")] == expected
     assert run("consume keyed -e -K |") == lines
-    assert "written as A" in klamm("produce", "keyed", "-k", '"a"', stdin='{"n": 1}').err
+    run('produce keyed -k "a" --value-message A', '{"n": 1}')
     assert stored(cluster, "keyed")[-1][1:3] == (expected[0][0], value[:5] + b"\0\x08\1")
 
 
@@ -151,7 +151,8 @@ def test_a_schema_of_another_context(cluster):
     # The bytes name no context, so a consumer of the other topic would take id 2 from the default one.
     ask(cluster, "/subjects/first/versions", '"int"')
     ask(cluster, "/subjects/second/versions", '"long"')
-    assert "not the schema that the dump names" in klamm("produce", "theirs", "--json", stdin=line).err
+    assert "--allow foreign-schema" in klamm("produce", "theirs", "--json", stdin=line).err
+    run("produce theirs --json --allow foreign-schema", line)
     assert stored(cluster, "theirs") == stored(cluster, "ours")
 
 

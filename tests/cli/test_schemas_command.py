@@ -124,12 +124,12 @@ def test_huge_and_deeply_nested_files_are_refused():
     run("schemas register a a.avsc")
 
 
-def test_commands_find_the_brokers_registry_only_on_request(cluster, monkeypatch):
+def test_commands_find_the_brokers_registry(cluster, monkeypatch):
     write_proto("order.proto", body="int32 id = 1;")
     produce = ["produce", "orders", "-r", "auto", "--value-schema", "order.proto"]
     assert klamm(*produce, stdin='{"id": 7}\n{"id": 8}').status == 0
     cluster.create_topic("copied")
-    assert "the filter could not decode" in run("consume orders -e --filter value.id=7")
+    assert run("consume orders -e --filter value.id=7") == '{"id":7}\n'
     assert "0 records sent" in run("copy orders copied --filter value.id=7", 1)
     assert "1 record sent" in run("copy orders copied --filter value.id=7 -r auto")
     monkeypatch.setenv("KLAMM_REGISTRY", "auto")

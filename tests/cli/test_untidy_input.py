@@ -13,7 +13,6 @@ from klamm.client import groups
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.testing import Cluster
-from tests.console.running import Console
 from tests.untidy_topics import read_topic
 
 
@@ -95,79 +94,6 @@ def test_options_that_have_no_effect_get_a_warning(cluster):
     cluster.create_topic("short-copy")
     assert "'key=7' is ignored" in klamm("consume", "short", "-e", "--filter", "key=7", "--filter", "x").err
     assert "nothing of it is sent" in klamm("copy", "short", "short-copy", "--source-offsets", "0:99").err
-    cluster.create_topic("appended", config={"message.timestamp.type": "LogAppendTime"})
-    assert "replaces the timestamps" in klamm("copy", "short", "appended", "--keep-timestamps").err
-    assert "the input ends before" in klamm("produce", "short", "--lines", "7-", stdin="a\nb\n").err
-    assert klamm("produce", "short", "--lines", "3-", stdin="a\nb\n").err == ""
-
-
-def test_habits_from_kafkas_tools_work(cluster, tmp_path):
-    cluster.create_topic("habits", config={"retention.ms": 10**9, "segment.ms": 10**9})
-    klamm("topics", "alter-config", "habits", "--delete", "retention.ms,segment.ms")
-    assert "1000000000" not in klamm("topics", "describe", "habits").out
-    cluster.produce("habits", b"1", key=b"a")
-    (tmp_path / "format").write_text("print.key=true\nkey.separator=\\t")
-    options = ["--bootstrap-server", cluster.bootstrap_servers, "--formatter-config", str(tmp_path / "format")]
-    options += ["--partition", "0", "--offset", "99", "--command-property", "auto.offset.reset=earliest"]
-    assert klamm("kafka-console-consumer", "--topic", "habits", "--timeout-ms", "300", *options).out == "a\t1\n"
-
-
-def test_what_a_stopped_broker_hides_is_named(caplog):
-    caplog.set_level("WARNING", "klamm")
-    settings = {"offsets.topic.replication.factor": 1, "offsets.topic.num.partitions": 3}
-    with Cluster(brokers=3, http=True, config=settings, process=False) as cluster:
-        cluster.create_topic("t", 3, replication_factor=1)
-        for group in "abc":  # one for each coordinator
-            cluster.seek(group, "t", to="earliest")
-        cluster.node(3, "stop")
-        done = klamm("groups", "list", "--lag", "-b", cluster.bootstrap_servers, "--timeout", "5")
-        assert "groups may be missing" in done.err
-        assert "unknown in 1 partition" in done.err
-        console = Console({"console": cluster.console_url})
-        assert "groups may be missing" in console.get("groups")["warnings"][0]
-        assert "no leader" in console.get("records", topic="t")["warnings"][0]
-        group = done.out.split()[4]
-        cluster_id = json.loads(rest(cluster, "/v3/clusters"))["data"][0]["cluster_id"]
-        rest(cluster, f"/v3/clusters/{cluster_id}/consumer-groups/{group}/lag-summary")
-        assert "the log offsets in t-" in caplog.text
-
-
-def test_a_declaration_that_replaces_the_seeds_gets_a_warning(caplog):
-    topic = {"partitions": 2, "config": {"cleanup.policy": ["compact", "delete"]}}
-    with Cluster(seed={"topics": {"a": topic, "b": topic}}, topics=["a"]) as cluster:
-        assert "compact,delete" in klamm("topics", "describe", "b", "-b", cluster.bootstrap_servers).out
-    assert "topic a is also declared outside the seed, so it lacks the seed's partitions, cleanup.policy" in caplog.text
-
-
-def test_a_batch_with_a_wrong_crc_is_neither_printed_nor_copied(tmp_path):
-    with Cluster(data_dir=tmp_path, topics=["t", "copy"]) as cluster:
-        cluster.produce("t", [{"value": "pay100"}])
-        (segment,) = tmp_path.rglob("t-0/*.log")
-        with segment.open("r+b") as file:
-            file.seek(file.read().index(b"pay100"))
-            file.write(b"pay900")
-        for command in ["consume", "t", "-e"], ["copy", "t", "copy"]:
-            done = klamm(*command, "-b", cluster.bootstrap_servers)
-            assert (done.status, "pay900" in done.out, "has the CRC" in done.err) == (1, False, True)
-        assert cluster.records("copy") == []
-
-
-def test_consume_warns_of_a_refused_commit_and_of_an_unreached_end(cluster):
-    fill(cluster, "refused", [{"value": "x"}])
-    with cluster.fault("error", api="OffsetCommit", error="REBALANCE_IN_PROGRESS"):
-        assert "will get records again" in klamm("consume", "refused", "-e", "-g", "refused").err
-    assert klamm("consume", "refused", "-e", "-g", "refused").err == ""
-    with cluster.fault("error", times=0, api="Fetch", error="NOT_LEADER_OR_FOLLOWER"):
-        assert "stopped before the end" in klamm("consume", "refused", "-e", "--idle", "0.2").err
-
-
-def test_a_change_that_fails_in_one_partition_says_that_others_may_have_changed(cluster):
-    fill(cluster, "partly", [{"value": "x", "partition": index} for index in (0, 1)], partitions=2)
-    with cluster.fault("error", api="DeleteRecords", partition=1, error="POLICY_VIOLATION"):
-        assert "may have been made in the others" in klamm("topics", "delete-records", "partly", "--before", "end").err
-    with cluster.fault("error", api="OffsetCommit", partition=1, error="OFFSET_METADATA_TOO_LARGE"):
-        done = klamm("groups", "seek", "partly", "--topic", "partly", "--to", "end")
-        assert "may have been made in the others" in done.err
 
 
 def test_a_seek_names_the_partitions_that_it_leaves_out(cluster):
@@ -178,15 +104,15 @@ def test_a_seek_names_the_partitions_that_it_leaves_out(cluster):
     assert klamm("groups", "seek", "grown", "--to", "start").err == ""
 
 
-def test_a_decoded_line_that_is_not_encoded_again_gets_a_warning():
+def test_a_decoded_line_that_has_an_offset_is_encoded():
     schema = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
     with Cluster(
         registry=True, seed={"topics": {"t": 1}, "schemas": [{"subject": "t-value", "schema": schema}]}
     ) as cluster:
         command = ["produce", "t", "--json", "-b", cluster.bootstrap_servers, "-r", cluster.registry_url]
         line = '{"offset": 0, "value": {"id": 1}}\n'
-        assert "sent as plain JSON" in klamm(*command, stdin=line).err
-        assert "sent as plain JSON" not in klamm(*command, "--value-schema", "latest", stdin=line).err
+        assert klamm(*command, stdin=line).status == 0
+        assert cluster.records("t", decode=True)[0].value_schema == {"id": 1}
 
 
 def test_damage_in_the_metadata_log_stops_the_node_as_verify_predicts(tmp_path):

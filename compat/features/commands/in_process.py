@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 import sys
 from contextlib import redirect_stderr, redirect_stdout
-from typing import NamedTuple
+from typing import NamedTuple, TextIO
 from unittest.mock import patch
 
 from klamm.cli.main import main
@@ -19,11 +19,15 @@ class Done(NamedTuple):
     err: str
 
 
-def klamm(*arguments: str, stdin: str | bytes = b"") -> Done:
-    data = stdin.encode(errors="surrogateescape") if isinstance(stdin, str) else stdin
+def klamm(*arguments: str, stdin: str | bytes | TextIO = b"") -> Done:
+    """Run a command. To `produce`, a string or bytes are like a pipe."""
+    if isinstance(stdin, str | bytes):
+        stdin = io.TextIOWrapper(
+            io.BytesIO(stdin.encode(errors="surrogateescape") if isinstance(stdin, str) else stdin)
+        )
     written, err = io.BytesIO(), io.StringIO()
     out = io.TextIOWrapper(written, encoding="utf-8", newline="", write_through=True)
-    with redirect_stdout(out), redirect_stderr(err), patch.object(sys, "stdin", io.TextIOWrapper(io.BytesIO(data))):
+    with redirect_stdout(out), redirect_stderr(err), patch.object(sys, "stdin", stdin):
         try:
             status = main(arguments)
         except SystemExit as ended:

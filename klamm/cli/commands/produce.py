@@ -8,64 +8,68 @@ import os
 import random
 import re
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
+from itertools import chain
+from typing import Final
 
+from klamm.cli.advisory_client import AdvisoryClient
 from klamm.cli.allowing import add_allow_argument
-from klamm.cli.commands.input_warnings import InputWarnings, ReversedExport
+from klamm.cli.commands.input_check import Chunk, InputCheck
+from klamm.cli.commands.input_layout import recognize
+from klamm.cli.commands.input_lines import LineParser
 from klamm.cli.commands.json_documents import split_documents
+from klamm.cli.commands.own_registry import OwnRegistry
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
     add_command,
     add_registry_argument,
     not_empty,
+    now_ms,
     partition_numbers,
-    registry_url,
     separator,
 )
 from klamm.cli.commands.parts import run as run
-from klamm.cli.commands.proto_options import add_proto_arguments, has_proto_files
+from klamm.cli.commands.proto_options import add_proto_arguments
 from klamm.cli.connecting import report, run_reporting
 from klamm.cli.progress import file_size, progress_bar
 from klamm.cli.record_streams import LineProducer, input_chunks, split_lines
+from klamm.client.auto_creation import TopicDefaults, create_missing, topic_defaults
 from klamm.client.blocking import Client
-from klamm.client.configs import BROKER, describe_configs
 from klamm.client.key_placement import AUTO, PARTITIONERS, SAME, find_placement
-from klamm.client.partitioners import HASHES, JAVA
-from klamm.client.producing import NewRecord, Producer
+from klamm.client.partitioners import HASHES
+from klamm.client.producing import Producer
 from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.findings import Kind
 from klamm.kproto.compression import NAMES
-from klamm.kproto.errors import KafkaError
-from klamm.record_tools.number_sets import EVERY_NUMBER, NumberSet
-from klamm.record_tools.write_check.facts import WritePlan
-from klamm.schemas.exported_records import from_export, read_record_line
-from klamm.schemas.record_json import PARTS, from_object
+from klamm.record_tools.number_sets import ENDLESS, EVERY_NUMBER, NumberSet
+from klamm.record_tools.write_check.choices import settings_for_load
+from klamm.record_tools.write_check.facts import TopicSettings, WritePlan
+from klamm.schemas.record_json import PARTS
 from klamm.system.command_lines import join_command
 from klamm.system.humanize import counted, noun_for
 from klamm.system.text_files import as_utf8
 
-if TYPE_CHECKING:
-    from klamm.cli.commands.schema_input import SchemaInput
-
-_Read = Callable[[bytes | None, bytes, Any], NewRecord | None]
-
+_ANY_COUNT: Final = 1 << 31
+"""The partition count with which the input for a missing topic is judged, if the broker's default is hidden."""
+_HEAD_CHUNKS: Final = 64
+"""How many chunks without a line end are examined for the layout."""
 _KINDS: Final = (
     Kind.FOREIGN_SCHEMA, Kind.UNENCODED, Kind.OTHER_MESSAGE, Kind.KEY_PLACEMENT, Kind.ORDER, Kind.OWN_RECORDS,
     Kind.RETENTION, Kind.INPUT_FORMAT, Kind.UNCHECKED_SCHEMA,
 )  # fmt: skip
 _EPILOG: Final = f"""\
 Each line is sent without its line ending. With --json, a line is a record as `klamm consume --json` or `kcat -J` prints
-it, or the console exports it; only "value" is required. The command stops at the first invalid line or rejected record,
-although other partitions may have got later lines. After a failure or Ctrl-C, it says what is stored, and how to send
+it, or the console exports it; only "value" is required. A file is checked as a whole before anything is sent. A pipe
+stops at the first invalid line or finding. After a failure or Ctrl-C, the command says what is stored, and how to send
 the rest.
 
 With --documents, JSON documents take the place of lines. They may be indented, and are sent without that whitespace.
-Each element of a top-level array is a document.
+Each element of a top-level array is a document. A dump or an indented object is recognized without these options.
 
-With --registry, keys and values are JSON, and are encoded with the latest schemas of TOPIC-key and TOPIC-value if
-these exist. SCHEMA is latest, none, an id, SUBJECT or SUBJECT@VERSION, or a file (.avsc, .proto, .json) to register.
+If the subjects TOPIC-key and TOPIC-value exist in --registry or the broker's own, keys and values are JSON, and are
+encoded with their latest schemas. --registry '' turns that off. SCHEMA is latest, none, an id, SUBJECT or
+SUBJECT@VERSION, or a file (.avsc, .proto, .json) to register.
 
 {EXIT_STATUS}
 
@@ -76,7 +80,7 @@ examples:
   echo '{{"key": "a", "value": null}}' | klamm produce orders --json
   echo '{{"id": 7}}' | klamm produce orders --registry http://127.0.0.1:8081 --value-schema order.avsc
   echo '{{"id": 7}}' | klamm produce orders --value-proto shop.proto --value-message Order
-  klamm consume orders --exit --json | klamm produce copy --json -b other:9092 --partitioner same"""
+  klamm consume orders --exit --json | klamm produce copy --json -b other:9092"""
 PARTITIONER_HELP: Final = (
     "how keys choose partitions: as a client library does by default,\n"
     "as the topic's records show (auto), or as in the source (same)"
@@ -106,7 +110,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     place.add_argument(
         "--partitioner",
         choices=PARTITIONERS,
-        help=f"{PARTITIONER_HELP}\n(default: a JSON line's partition, or else java)",
+        help=f"{PARTITIONER_HELP}\n(default: auto, but a JSON line keeps its partition if that fits)",
     )
     parser.add_argument(
         "--lines", type=_line_numbers, default=EVERY_NUMBER, metavar="RANGES",
@@ -120,7 +124,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_registry_argument(parser, "encode keys and values")
     for part in PARTS:
         parser.add_argument(f"--{part}-schema", type=not_empty, metavar="SCHEMA", help=f"the schema of the {part}s")
-    add_proto_arguments(parser, "a registered schema's first, or the file's only one")
+    add_proto_arguments(parser, "the topic's, a schema's first, or the file's only one")
 
 
 def _header(text: str) -> tuple[str, bytes]:
@@ -153,35 +157,15 @@ def _produce(client: Client, args: argparse.Namespace) -> int:
         raise ValueError("--key-separator and --json exclude each other")
     if args.documents and args.key_separator:
         raise ValueError("--key-separator and --documents exclude each other: for keys, pass --json")
-    schemas = _schema_input(args)
-    count = _partition_count(client, args.topic)
-    if args.partition is not None and args.partition >= count:
-        raise NoSuchPartition(args.topic, args.partition)
-    acks = 1 if args.acks == "1" else -1
-    placement = client.run(find_placement(args.topic)) if args.partitioner == AUTO else None
-    partitioner = placement.best() if placement else args.partitioner if args.partitioner in HASHES else JAVA
-    producer = Producer(
-        args.topic,
-        random.getrandbits(31),
-        acks=acks,
-        partitioner=partitioner,
-        compression=NAMES.index(args.compression),
-        stops_at_failure=True,
-    )
-    if acks == -1:
-        client.run(producer.make_idempotent())
-    plan = WritePlan(args.topic, count, SAME if args.partitioner == SAME else partitioner, args.partition is None)
-    with closing(InputWarnings(client, args, plan, schemas)) as warnings:
-        warnings.check.target.placement = placement
-        noun = "document" if args.documents else "line"
-        parse = _parser(args, _reader(args, schemas), count, warnings, noun)
-        sender = LineProducer(client, producer, parse, args.lines, noun)
-        status = run_reporting(lambda: _send_input(sender, warnings, schemas, args.documents))
+    with closing(AdvisoryClient(client)) as advisory:
+        load = _Load(client, advisory, args)
+        status = run_reporting(load.run)
+    sender = load.sender
     summary = f"{counted(sender.count, 'record')} produced"
     if status:
         if sender.has_sent or sender.signals.status:
             report(summary)
-            _report_rest(sender, args, partitioner)
+            load.report_rest()
         sender.signals.pass_on()
         return status
     partitions = [
@@ -193,58 +177,195 @@ def _produce(client: Client, args: argparse.Namespace) -> int:
     return 0
 
 
-def _send_input(sender: LineProducer, warnings: InputWarnings, schemas: SchemaInput | None, has_documents: bool) -> int:
-    """Send standard input, and return the exit status for the signal that has stopped it, or 0."""
-    bar = progress_bar("producing", file_size(sys.stdin), not sys.stdin.isatty(), is_delayed=True)
-    try:
-        with sender.signals, bar as progress:
-            chunks = split_lines(as_utf8(_input(progress), "the input", may_be_binary=True))
-            for lines in split_documents(chunks) if has_documents else chunks:
-                warnings.check_layout(lines)
-                sender.send(lines, before_sending=warnings.check_records)
-                if schemas is not None:
-                    schemas.end_chunk()
-    except KeyboardInterrupt:
-        return sender.signals.status or 130
-    except ReversedExport as error:
-        raise ValueError(error) from None
-    except MemoryError:
-        raise ValueError("a line of the input does not fit into memory") from None
-    if sender.is_input_too_short:
-        report("the input ends before the last range of --lines: is it the same input as before?")
-    return 0
+class _Load:
+    """Judges standard input, creates a missing topic, and sends the input. The constructor changes no topic."""
 
+    def __init__(self, client: Client, advisory: AdvisoryClient, args: argparse.Namespace) -> None:
+        self._client, self._advisory, self._args = client, advisory, args
+        self._parser = LineParser(args, OwnRegistry(client, args))
+        self._defaults: TopicDefaults | None = None
+        """Set while the topic is missing."""
+        try:
+            self._count = len(client.run(find_topic(args.topic)).leaders)
+        except NoSuchPartition:
+            self._defaults = client.run(topic_defaults(args.topic, client.metadata().brokers[0].node_id))
+            self._count = self._defaults.partition_count or _ANY_COUNT
+        self._check_partition()
+        acks, compression = 1 if args.acks == "1" else -1, NAMES.index(args.compression)
+        self._producer = Producer(
+            args.topic, random.getrandbits(31), acks=acks, compression=compression, stops_at_failure=True
+        )
+        self._chunk = Chunk({}, {})
+        self.sender = LineProducer(client, self._producer, lambda _, number: self._chunk.record_of(number), args.lines)
+        self._warned: set[Kind] = set()
+        self._has_placed_by_key = False
+        self._is_input_complete = False
 
-def _report_rest(sender: LineProducer, args: argparse.Namespace, partitioner: str) -> None:
-    """Say which lines are in doubt after a stop, and how to send those that are not known to be stored."""
-    if sender.in_doubt:
-        noun = noun_for(len(sender.in_doubt), sender.noun)
-        report(f"more may have been stored without a confirmation: {noun} {NumberSet.of(sender.in_doubt)}")
-    options = ["--lines", str(sender.remaining)]
-    if args.partitioner == AUTO:  # the topic has other records now, so auto could choose differently
-        options += ["--partitioner", partitioner]
-    can_repeat_input = not sys.stdin.isatty()
-    if sender.remaining and can_repeat_input:
-        rest = join_command(options)
-        report(f"to go on with the same {sender.noun}s in the same order, repeat the command with {rest}")
+    def run(self) -> int:
+        """Return the exit status for the signal that has stopped the load, or 0."""
+        size = file_size(sys.stdin)
+        start = 0 if size is None else sys.stdin.buffer.tell()
 
+        def reread(progress: Callable[[int], None] | None = None) -> Iterator[list[bytes]]:
+            if size is not None:
+                sys.stdin.buffer.seek(start)
+            return self._lines(progress)
 
-def _partition_count(client: Client, name: str) -> int:
-    """Return the topic's partition count, auto-creating the topic if it is missing.
+        try:
+            with (
+                self.sender.signals,
+                progress_bar("producing", size, not sys.stdin.isatty(), is_delayed=True) as progress,
+            ):
+                chunks = reread(None if size is not None else progress)
+                first = next(chunks, [])
+                if size is not None and self._can_fail_later():
+                    judged = self._judge_file(reread)
+                    self._send(reread(progress), self._like(judged))
+                else:
+                    if self._defaults is not None:
+                        self._create_topic(self._judge_start(first))
+                    self._send(chain([first], chunks) if size is None else reread(progress), self._new_pass())
+        except KeyboardInterrupt:
+            return self.sender.signals.status or 130
+        except MemoryError:
+            raise ValueError("a line of the input does not fit into memory") from None
+        return 0
 
-    For a missing topic, this first checks whether the broker's config allows auto-creation. If it did not, waiting for
-    the topic would retry until the timeout.
-    """
-    try:
-        return len(client.run(find_topic(name)).leaders)
-    except NoSuchPartition:
-        settings = []
-        with suppress(KafkaError):  # the user may lack the permission to read broker configs
-            broker = str(client.metadata().brokers[0].node_id)
-            settings = client.run(describe_configs(BROKER, [broker]))[broker]
-        if any((row.name, row.value) == ("auto.create.topics.enable", "false") for row in settings):
-            raise
-    return len(client.run(find_topic(name, is_creating=True)).leaders)
+    def _lines(self, progress: Callable[[int], None] | None) -> Iterator[list[bytes]]:
+        """Yield the chunks of lines or documents, in the layout that the input's first line shows."""
+        chunks, head = as_utf8(_input(progress), "the input", may_be_binary=True), []
+        for chunk in chunks:
+            head.append(chunk)
+            if b"\n" in chunk or len(head) == _HEAD_CHUNKS:
+                break
+        parser = self._parser
+        if Kind.INPUT_FORMAT not in self._args.allow.kinds and not self._args.key_separator:
+            layout = recognize(b"".join(head), parser.layout)
+            added = [
+                name
+                for name, new, old in zip(("--json", "--documents"), layout, parser.layout, strict=True)
+                if new > old
+            ]
+            if added:
+                report(f"the input is read as with {' '.join(added)}. To send each line as it is: --allow input-format")
+            parser.layout = layout
+        self.sender.noun = parser.noun
+        lines = split_lines(chain(head, chunks))
+        yield from split_documents(lines) if parser.layout.has_documents else lines
+
+    def _can_fail_later(self) -> bool:
+        """Return whether later lines can show what the first ones do not. For plain values, a second pass is waste."""
+        args, parser = self._args, self._parser
+        has_structure = any(parser.layout) or args.key_separator or parser.has_options or parser.parts_with_subject
+        return bool(has_structure) or args.lines is not EVERY_NUMBER
+
+    def _new_pass(self) -> InputCheck:
+        args, is_missing = self._args, self._defaults is not None
+        # Unless the user has named a partitioner, this command decides by itself whether a dump keeps its partitions.
+        partitioner = args.partitioner if args.partitioner in HASHES else SAME
+        checks_keys = args.partition is None and self._count != _ANY_COUNT
+        plan = WritePlan(args.topic, self._count, partitioner, checks_keys, is_empty=is_missing)
+        reading = InputCheck(self._client, self._advisory, args, self._parser, plan)
+        if is_missing:
+            reading.check.target.settings = TopicSettings()  # the topic will be created to keep the records
+        elif args.partitioner == AUTO:  # asked for, so it may take longer than the check's own lookup
+            reading.check.target.placement = self._client.run(find_placement(args.topic))
+        return reading
+
+    def _like(self, judged: InputCheck) -> InputCheck:
+        """Return a pass that only repeats the choices of one that has judged the whole input."""
+        plan = WritePlan(self._args.topic, self._count, judged.check.partitioner)
+        reading = InputCheck(self._client, self._advisory, self._args, self._parser, plan)
+        reading.is_judged, reading.keeps_partitions = True, judged.keeps_partitions
+        return reading
+
+    def _judge_start(self, lines: list[bytes]) -> InputCheck:
+        reading = self._new_pass()
+        chunk = reading.read(lines)
+        self._enforce(reading)
+        if chunk.errors and not chunk.records:
+            raise next(iter(chunk.errors.values()))
+        return reading
+
+    def _judge_file(self, reread: Callable[[], Iterable[list[bytes]]]) -> InputCheck:
+        """Judge the whole input, and create the topic if it is missing. Raises ValueError."""
+        reading = self._read_all(self._new_pass(), reread())
+        if reading.has_changed_placement or reading.keeps_partitions != reading.partitions_fit:
+            fit, source_keys = reading.partitions_fit, reading.check.records.source_keys
+            reading = self._new_pass()  # some lines were judged with a placement that the whole file does not get
+            reading.keeps_partitions, reading.is_placement_settled = fit, True
+            reading.check.records.source_keys = source_keys
+            self._read_all(reading, reread())
+        self._enforce(reading)
+        self._check_line_count(reading)
+        if self._defaults is not None:
+            expected_count = self._count
+            has_settings = self._create_topic(reading)
+            # The broker may have refused the settings, or have other defaults than klamm could see.
+            if self._count != expected_count or has_settings:
+                return self._judge_file(reread)
+        return reading
+
+    def _read_all(self, reading: InputCheck, chunks: Iterable[list[bytes]]) -> InputCheck:
+        for lines in chunks:
+            if errors := reading.read(lines).errors:
+                self._enforce(reading, only=Kind.INPUT_FORMAT)  # the wrong format explains an invalid line
+                raise next(iter(errors.values()))
+        return reading
+
+    def _create_topic(self, reading: InputCheck) -> bool:
+        """Create the topic, and return whether it needs settings of its own to keep the records."""
+        assert self._defaults is not None
+        settings = settings_for_load(reading.check.records.oldest_ms, now_ms(), self._defaults.retention_ms)
+        self._count, self._defaults = self._client.run(create_missing(self._args.topic, settings)), None
+        self._check_partition()
+        return bool(settings)
+
+    def _send(self, chunks: Iterable[list[bytes]], reading: InputCheck) -> None:
+        if self._args.acks != "1":
+            self._client.run(self._producer.make_idempotent())
+        for lines in chunks:
+            self._chunk = reading.read(lines)
+            self._enforce(reading)
+            if self._args.partitioner is None and not reading.keeps_partitions and not self._has_placed_by_key:
+                self._has_placed_by_key = True
+                report(f"the source's partitions do not fit {self._args.topic}, so the keys choose the partitions")
+            self._producer.partitioner = reading.check.partitioner
+            self.sender.send(lines)
+        self._is_input_complete = True
+        self._check_line_count(reading)
+
+    def _enforce(self, reading: InputCheck, only: Kind | None = None) -> None:
+        allowed = self._args.allow
+        for warning in allowed.enforce(each for each in reading.findings.values() if only in (None, each.kind)):
+            if warning.kind not in self._warned:
+                self._warned.add(warning.kind)
+                report(allowed.with_way_out(warning))
+
+    def _check_partition(self) -> None:
+        if self._args.partition is not None and self._args.partition >= self._count:
+            raise NoSuchPartition(self._args.topic, self._args.partition)
+
+    def _check_line_count(self, reading: InputCheck) -> None:
+        """Refuse a range of --lines that begins after the input. `4-` for three lines is a load that has finished."""
+        last = self._args.lines.ranges[-1]
+        if last.start > reading.line_count + (last.stop == ENDLESS):
+            count = counted(reading.line_count, self._parser.noun)
+            raise ValueError(f"--lines names {self._parser.noun} {last.start}, but the input has {count}")
+
+    def report_rest(self) -> None:
+        """Say which lines are in doubt after a stop, and how to send those that are not known to be stored."""
+        sender = self.sender
+        if sender.in_doubt:
+            noun = noun_for(len(sender.in_doubt), sender.noun)
+            report(f"more may have been stored without a confirmation: {noun} {NumberSet.of(sender.in_doubt)}")
+        options = ["--lines", str(sender.remaining)]
+        if self._args.partitioner == AUTO or self._has_placed_by_key:  # the rest alone could be placed differently
+            options += ["--partitioner", self._producer.partitioner]
+        can_repeat_input = not sys.stdin.isatty()
+        if sender.remaining and can_repeat_input and not self._is_input_complete:
+            rest = join_command(options)
+            report(f"to go on with the same {sender.noun}s in the same order, repeat the command with {rest}")
 
 
 def _input(progress: Callable[[int], None] | None) -> Iterator[bytes]:
@@ -253,84 +374,3 @@ def _input(progress: Callable[[int], None] | None) -> Iterator[bytes]:
         if progress is not None:
             progress(len(chunk))
         yield chunk
-
-
-def _schema_input(args: argparse.Namespace) -> SchemaInput | None:
-    """Connect to the registry and load the .proto files, if the options name any. Raises ValueError."""
-    url = registry_url(args)
-    for part in PARTS:
-        schema, proto, message = (getattr(args, f"{part}_{option}") for option in ("schema", "proto", "message"))
-        if schema and proto:
-            raise ValueError(f"--{part}-schema and --{part}-proto exclude each other")
-        if not url and (schema or (message and not proto)):
-            advice = f"; for Protobuf without a schema id, pass --{part}-proto"
-            raise ValueError(f"--{part}-{'schema' if schema else 'message'} requires --registry{advice}")
-    if url or has_proto_files(args):
-        from klamm.cli.commands.schema_input import SchemaInput
-
-        return SchemaInput(url, args)
-    if args.proto_path:
-        raise ValueError("--proto-path requires --registry, --key-proto or --value-proto")
-    return None
-
-
-def _reader(args: argparse.Namespace, schemas: SchemaInput | None) -> _Read:
-    """Return a function that builds a record from a line's key (or None), the rest of the line, and its parsed JSON.
-
-    The returned function raises ValueError for an invalid line.
-    """
-    if schemas is not None:
-        if args.json:
-            return lambda key, rest, row: schemas.from_json(rest)
-        return lambda key, rest, row: schemas.from_text(key, rest)
-
-    def read(key: bytes | None, rest: bytes, row: Any) -> NewRecord:
-        record = from_object(from_export(row)) if args.json else NewRecord(None, key, rest)
-        if args.key is not None:
-            record = record._replace(key=args.key)
-        return record._replace(value=None) if args.tombstone and not record.value else record
-
-    return read
-
-
-def _parser(
-    args: argparse.Namespace,
-    read: _Read,
-    partition_count: int,
-    warnings: InputWarnings,
-    noun: str,
-) -> Callable[[bytes, int], NewRecord | None]:
-    missing: set[int] = set()
-
-    def parse(line: bytes, number: int) -> NewRecord | None:
-        key = None
-        if args.key_separator:
-            key, separator, line = line.partition(args.key_separator)
-            if not separator:
-                raise ValueError(f"line {number} has no key separator {os.fsdecode(args.key_separator)!r}")
-        if args.json and not line.strip():
-            return None
-        try:
-            row = read_record_line(line, is_strict=False) if args.json else {}
-            record = read(key, line, row)
-        except ValueError as error:
-            is_array = args.json and not args.documents and line.lstrip().startswith(b"[{")
-            advice = "; for an array of records, pass --documents" if is_array else ""
-            raise ValueError(f"{noun} {number}: {error}{advice}") from None
-        if record is None:
-            return None
-        partition = record.partition if args.partition is None else args.partition
-        if args.partitioner not in (None, SAME):
-            partition = None
-        if partition is not None and partition >= partition_count:
-            if args.partitioner == SAME:
-                raise ValueError(f"{noun} {number}: {args.topic} has no partition {partition}")
-            if not missing:
-                report(f"{args.topic} has no partition {partition}: such records go to the partitions of their keys")
-            missing.add(partition)
-            partition = None
-        record = NewRecord(partition, record.key, record.value, (*record.headers, *args.header), record.timestamp_ms)
-        warnings.add_line(line, row, record)
-        return record
-
-    return parse

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import argparse
 
+from klamm.cli.commands.own_registry import find_registry, is_confirmed
 from klamm.cli.commands.parts import AUTO_REGISTRY
 from klamm.cli.commands.registry_client import RegistryClient
-from klamm.cli.commands.registry_hints import find_registry, is_confirmed
 from klamm.cli.connecting import access_of, open_client, parse_bootstrap
 from klamm.client.blocking import Unreachable
 from klamm.client.registry_lookup import may_ask_for_registry

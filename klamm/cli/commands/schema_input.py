@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import argparse
 import os
+from collections.abc import Callable, Sequence
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.commands.proto_options import plain_forms
-from klamm.cli.commands.registry_choice import connect_registry
 from klamm.cli.commands.schema_files import SchemaFiles
-from klamm.cli.connecting import report
 from klamm.cli.name_arguments import decoded_name
+from klamm.findings import Finding, Kind
+from klamm.record_tools.write_check.messages import form_for
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.exported_records import from_export, read_record_line
 from klamm.schemas.files.registering import register
@@ -27,43 +29,55 @@ _NOT_FOUND: Final = 404
 
 
 class SchemaInput:
-    """Encodes input lines with the schemas of the registry at `url`, unless that is empty, and of .proto files.
+    """Encodes input lines with the schemas of a registry, if there is one, and of .proto files.
+
+    - `parts` are those of "key" and "value" that may have a subject.
+    - `recent_messages` returns the Protobuf messages of the topic's last keys or values.
+    - `findings` gets the first finding of each kind.
 
     The constructor registers the schema files that the command-line options name. It raises ValueError, OSError or
     ProtocolError if that fails.
     """
 
-    def __init__(self, url: str, args: argparse.Namespace) -> None:
-        self.registry, self._args = connect_registry(url, args) if url else None, args
+    def __init__(
+        self,
+        registry: RegistryClient | None,
+        args: argparse.Namespace,
+        parts: Sequence[str],
+        recent_messages: Callable[[str], set[str]],
+        findings: dict[Kind, Finding],
+    ) -> None:
+        self.registry, self._args, self._findings = registry, args, findings
+        self._recent_messages = cache(recent_messages)
         self._without_registry = Schemas(None)
         self._chosen: dict[str, Form | None] = dict(plain_forms(args))
         """The schemas that command-line options have selected, under the keys "key" and "value"."""
         self._latest: dict[str, Form | None] = {}
         """The latest key and value schemas of the topic. They are used if no option selects a schema."""
         if self.registry is not None:
-            self._choose_registered(self.registry)
+            self._choose_registered(self.registry, parts)
         self._forms = self._latest | self._chosen
-        self._missing_messages: set[str] = set()
-        self._plain_parts: set[str] = set()
         self._finder = SchemaFinder(self._schemas, args.topic)
-        self.default_messages: dict[str, str] = {}
-        """For "key" and "value", the Protobuf message that has been written only because it is the first of several."""
         self._fixed: dict[str, Any] = {}
         if args.key is not None:
             self._fixed = self._fields("key", args.key, "--key")
 
     @property
+    def parts_with_latest(self) -> list[str]:
+        return list(self._latest)
+
+    @property
     def _schemas(self) -> Schemas:
         return self._without_registry if self.registry is None else self.registry.schemas
 
-    def _choose_registered(self, registry: RegistryClient) -> None:
+    def _choose_registered(self, registry: RegistryClient, parts: Sequence[str]) -> None:
         files = SchemaFiles(registry, self._args, registers_imports=True)
         for part in [part for part in PARTS if part not in self._chosen]:
             text, message = getattr(self._args, f"{part}_schema"), getattr(self._args, f"{part}_message") or ""
             try:
                 if text or message:
                     self._chosen[part] = self._form(files, part, text or "latest", message)
-                elif (latest := self._latest_of(files, part)) is not None:
+                elif part in parts and (latest := self._latest_of(files, part)) is not None:
                     self._latest[part] = latest
             except ValueError as error:
                 raise ValueError(f"--{part}-schema {text or 'latest'}: {error}") from None
@@ -84,16 +98,15 @@ class SchemaInput:
             row = run_to_completion(with_local_ids(self._finder, row, parts))
         if self._args.tombstone and row.get("value") == "" and not row.get("value_schema"):
             row["value"] = None
-        # A line with an offset but no schema comes from `klamm consume` without a registry, and is already encoded.
-        unnamed = [part for part in self._latest if f"{part}_schema" not in row and "offset" not in row]
+        is_dumped = "offset" in row or "key_fingerprint" in row or "value_fingerprint" in row
+        unnamed = [part for part in self._latest if f"{part}_schema" not in row and not _is_raw(row, part, is_dumped)]
         forms = {part: self._latest[part] for part in unnamed} | self._chosen
         for part in self._chosen:
             forms[part] = self._for_message_of(row, part)
-        if "value_schema" not in row and "offset" not in row and row.get("value") is not None:
+        if "value_schema" not in row and not is_dumped and row.get("value") is not None:
             self._check_has_schema()
-        if "offset" not in row:
+        if not is_dumped:
             return self._encode(row, forms)
-        self._warn_of_decoded(row)
         try:
             return self._encode(row, forms)
         except ValueError as error:
@@ -115,16 +128,6 @@ class SchemaInput:
             f"register the source's schema, and pass --{part}-schema"
         )
 
-    def _warn_of_decoded(self, row: dict[str, Any]) -> None:
-        """Warn once for each part that is sent as plain JSON, although the topic has a schema for it."""
-        for part, form in self._latest.items():
-            content = row.get(part)
-            is_decoded = isinstance(content, dict) and content.keys() != {"base64"}
-            is_sent_plain = f"{part}_schema" not in row and part not in self._chosen
-            if form is not None and is_decoded and is_sent_plain and part not in self._plain_parts:
-                self._plain_parts.add(part)
-                report(f"a line has an offset, so its {part} is sent as plain JSON; to encode it, pass --{part}-schema")
-
     def _for_message_of(self, row: dict[str, Any], part: str) -> Form | None:
         """Return the schema from the options, with the line's Protobuf message type unless an option names one."""
         form = self._chosen[part]
@@ -138,9 +141,7 @@ class SchemaInput:
         try:
             return form.schema.form(message)
         except ValueError as error:
-            if message not in self._missing_messages:
-                self._missing_messages.add(message)
-                report(f"{error}. Such {part}s are written as {form.codec.name}")
+            self._add(Finding(Kind.OTHER_MESSAGE, f"{error}, so such {part}s would be written as {form.codec.name}"))
             return form
 
     def from_text(self, key: bytes | None, value: bytes) -> NewRecord | None:
@@ -171,16 +172,24 @@ class SchemaInput:
             raise ValueError(f"the registry has no subject {subject}: pass --value-schema with a file, or with none")
 
     def _encode(self, row: Any, forms: dict[str, Form | None]) -> NewRecord:
-        record = run_to_completion(encode(self._schemas, self._args.topic, row, forms))
-        for part, form in forms.items():
-            if form is not None and len(form.schema.codecs) > 1 and part not in self.default_messages:
-                self._note_default_message(row, part, form)
-        return record
+        forms = {part: form and self._with_topics_message(row, part, form) for part, form in forms.items()}
+        return run_to_completion(encode(self._schemas, self._args.topic, row, forms))
 
-    def _note_default_message(self, row: dict[str, Any], part: str, form: Form) -> None:
-        is_named = getattr(self._args, f"{part}_message") or (choice_in(row, part) or {}).get("message")
-        if row.get(part) is not None and not is_named:
-            self.default_messages[part] = form.codec.name
+    def _with_topics_message(self, row: dict[str, Any], part: str, form: Form) -> Form:
+        """Return the form with the Protobuf message that the topic holds, unless an option or the line names one."""
+        if len(form.schema.codecs) == 1 or form.schema.id == NO_ID or row.get(part) is None:
+            return form
+        if getattr(self._args, f"{part}_message") or (choice_in(row, part) or {}).get("message"):
+            return form
+        chosen = run_to_completion(form_for(self._schemas, form, part, row[part], self._recent_messages(part)))
+        if isinstance(chosen, Finding):
+            self._add(chosen)
+            return form
+        return chosen
+
+    def _add(self, finding: Finding) -> None:
+        advice = "Choose the message with --key-message or --value-message"
+        self._findings.setdefault(finding.kind, finding._replace(text=f"{finding.text}. {advice}"))
 
     def _latest_of(self, files: SchemaFiles, part: str) -> Form | None:
         try:
@@ -202,3 +211,11 @@ class SchemaInput:
                 raise ValueError(f"--{part}-message needs a schema")
             return None
         return run_to_completion(find_form(self._schemas.fresh(), topic, part, choice | {"message": message}))
+
+
+def _is_raw(row: dict[str, Any], part: str, is_dumped: bool) -> bool:
+    """Return whether a line has a key's or value's bytes: those of a dump, or some that begin like a schema id."""
+    content = row.get(part)
+    if not isinstance(content, dict):
+        return is_dumped
+    return content.keys() == {"base64"} and (is_dumped or str(content["base64"]).startswith("AA"))

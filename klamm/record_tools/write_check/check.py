@@ -13,7 +13,7 @@ from klamm.client.permissions import MAY_DESCRIBE_CONFIGS, MAY_READ, with_permis
 from klamm.findings import Finding, Kind
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.record_tools.write_check import target_queries
-from klamm.record_tools.write_check.choices import learn_partitioner
+from klamm.record_tools.write_check.choices import learn_partitioner, partitions_fit
 from klamm.record_tools.write_check.facts import InputFacts, SchemaTag, TargetFacts, TopicSettings, WritePlan
 from klamm.record_tools.write_check.verdicts import judge, judge_schemas
 from klamm.tuples import NamedTuple
@@ -77,10 +77,10 @@ class WriteCheck:
         """Add the next records, and return the first finding of each kind that is new."""
         yield from self.records.add_records(records)
         yield from self._ask_topic()
-        if self.records.schema_uses or self.records.default_messages:
+        if self.records.schema_uses:
             yield from self._ask_about_schemas()
         if not self._has_partitioner and self.records.hashed_keys and self.target.placement is not None:
-            self.partitioner = learn_partitioner(self.target.placement, self.records.kept_keys)
+            self.partitioner = learn_partitioner(self.target.placement, self.records.source_keys)
             self._has_partitioner = True
         findings = []
         for kind, text in judge(self._plan, self.partitioner, self.records, self.target, now_ms):
@@ -90,9 +90,25 @@ class WriteCheck:
                 findings.append(Finding(kind, f"{text}. {advice}" if advice else text))
         return findings
 
+    def partitions_fit(self, records: Sequence[NewRecord]) -> Work[bool]:
+        """Add the next records of a dump, and return whether all so far may keep the partitions that they have."""
+        source = self.records.source_keys
+        yield from self.records.add_source_places(records)
+        if not source.key_count:
+            return source.highest_index < source.partition_count
+        return partitions_fit(source, (yield from self._placement()))
+
+    def recent_messages(self, part: str) -> Work[set[str]]:
+        """Return the Protobuf messages of the topic's last keys or values. None are found if klamm cannot look."""
+        schemas, tags = self._schemas(), (yield from self._recent_tags())
+        with suppress(*_FAILURES):
+            if schemas is not None:
+                return (yield from target_queries.messages_in(schemas, self._plan.topic, part, tags))
+        return set()
+
     def _ask_topic(self) -> Work[None]:
         records, target = self.records, self.target
-        topic, count = self._plan.topic, self._plan.partition_count
+        topic = self._plan.topic
         if records.oldest_ms is not None and target.settings is None:
             is_permitted = yield from self._is_permitted(MAY_DESCRIBE_CONFIGS)
             target.settings = TopicSettings()
@@ -105,17 +121,33 @@ class WriteCheck:
                 pairs = zip(records.last_own.values(), records.first_own.values(), strict=True)
                 samples = [each for pair in pairs for each in pair][:_OWN_SAMPLES]
                 target.has_own_record = yield from self._ask(target_queries.has_any(topic, samples), False)
-        if (records.hashed_keys or records.kept_keys.key_count) and target.placement is None:
+        if records.hashed_keys or records.kept_keys.key_count:
+            yield from self._placement()
+
+    def _placement(self) -> Work[KeyPlacement]:
+        target, topic, count = self.target, self._plan.topic, self._plan.partition_count
+        if target.placement is None:
             target.placement = KeyPlacement(topic, count)
             if (yield from self._has_readable_records()):
                 target.placement = yield from self._ask(target_queries.recent_keys(topic, count), target.placement)
+        return target.placement
 
-    def _ask_about_schemas(self) -> Work[None]:
-        records, target, topic = self.records, self.target, self._plan.topic
+    def _schemas(self) -> Schemas | None:
         if self._registry is None:
             self._registry = self._find_registry()
-            target.is_registry_unknown = self._registry.is_unknown
-        schemas = self._registry.schemas
+            self.target.is_registry_unknown = self._registry.is_unknown
+        return self._registry.schemas
+
+    def _recent_tags(self) -> Work[target_queries.Tags]:
+        if self.target.recent_tags is None:
+            self.target.recent_tags = {}
+            if (yield from self._has_readable_records()):
+                lookup = target_queries.recent_tags(self._plan.topic, self._plan.partition_count)
+                self.target.recent_tags = yield from self._ask(lookup, {})
+        return self.target.recent_tags
+
+    def _ask_about_schemas(self) -> Work[None]:
+        records, target, topic, schemas = self.records, self.target, self._plan.topic, self._schemas()
         for tag, use in records.schema_uses.items():
             if schemas is None or (tag, use.may_be_chance) in self._asked_tags:
                 continue
@@ -129,18 +161,8 @@ class WriteCheck:
                 schemas, self._registry = None, TargetRegistry()  # each further id would wait for it again
                 target.is_registry_unknown = True
         # The target's own records can dispel a doubt about an id, so they are read only if there is one.
-        if target.recent_tags is None and (records.default_messages or any(judge_schemas(self._plan, records, target))):
-            target.recent_tags = {}
-            if (yield from self._has_readable_records()):
-                target.recent_tags = yield from self._ask(
-                    target_queries.recent_tags(topic, self._plan.partition_count), {}
-                )
-        for part in records.default_messages.keys() - target.recent_messages.keys():
-            target.recent_messages[part] = set()
-            if schemas is not None and target.recent_tags:
-                with suppress(*_FAILURES):
-                    names = yield from target_queries.messages_in(schemas, topic, part, target.recent_tags)
-                    target.recent_messages[part] = names
+        if any(judge_schemas(self._plan, records, target)):
+            yield from self._recent_tags()
 
     def _has_readable_records(self) -> Work[bool]:
         return not self._plan.is_empty and (yield from self._is_permitted(MAY_READ))

@@ -13,7 +13,7 @@ def learn_partitioner(target: KeyPlacement, source: KeyPlacement | None = None) 
     """Return the partitioner that explains the target's keys best. The source's keys settle a tie, and then Java's."""
     if source is None:
         return target.best()
-    return target.best(source.fitting or [source.best()])
+    return target.best(source.fitting or source.fitting_other_count() or [source.best()])
 
 
 def partitions_fit(kept: KeyPlacement, target: KeyPlacement) -> bool:
@@ -29,13 +29,15 @@ def partitions_fit(kept: KeyPlacement, target: KeyPlacement) -> bool:
         return True
     if target.confirms_partition_count:  # the target's producers use a usual partitioner, and the source's did not
         return False
-    if kept.highest_index + 1 == kept.partition_count:  # as many partitions, even if the source once had fewer
-        return True
-    # A few keys that a smaller source explains are placed again. Among many, one may have been placed by hand.
-    return kept.unexplained(kept.best()) > kept.key_count // TELLING_KEYS
+    if kept.highest_index + 1 == kept.partition_count:
+        # The source seems to have as many partitions. A few keys would fit a larger count by chance.
+        return kept.key_count < TELLING_KEYS or not kept.fitting_other_count()
+    # Among many keys of a smaller source, some may have been placed by hand, or before it has grown.
+    return not kept.fitting_other_count() and kept.unexplained(kept.best()) > kept.key_count // TELLING_KEYS
 
 
-def settings_for_load(oldest_ms: int | None, now_ms: int, retention_ms: int = _KAFKA_RETENTION_MS) -> dict[str, str]:
-    """Return the settings with which a new topic keeps its records. `retention_ms` is what it would get otherwise."""
+def settings_for_load(oldest_ms: int | None, now_ms: int, retention_ms: int | None = None) -> dict[str, str]:
+    """Return the settings with which a new topic keeps its records. `retention_ms` is its default, if known."""
+    retention_ms = _KAFKA_RETENTION_MS if retention_ms is None else retention_ms
     is_too_old = oldest_ms is not None and 0 <= retention_ms < now_ms - oldest_ms
     return {"retention.ms": "-1"} if is_too_old else {}

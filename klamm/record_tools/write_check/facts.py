@@ -28,6 +28,7 @@ _CHANCE_USES_MAX: Final = 10
 """The lower limit for ids that may be chance, because binary keys can look like thousands of ids."""
 _SAMPLES: Final = 10
 _RARE_SHARE: Final = 0.01
+_MOST: Final = 0.5
 _LONG_BYTES: Final = 8
 
 
@@ -94,6 +95,8 @@ class SchemaUse(NamedTuple):
     """Whether the data may have no schema, and only begin like an id. A warning then needs more evidence."""
     others: Sequence[bytes] = ()
     """If it `may_be_chance`, some further keys or values with the tag."""
+    is_prevalent: bool = False
+    """Whether most keys or values have tags, and several different ones this tag. Stray bytes do not look like that."""
 
     def is_long_key(self, part: str) -> bool:
         """Return whether this is probably a 64-bit key. Those are so common that decoding one proves nothing."""
@@ -115,6 +118,8 @@ class InputFacts:
         self._plan = plan
         self.kept_keys = KeyPlacement(plan.topic, plan.partition_count)
         """The first keys of the records that come with a partition."""
+        self.source_keys = KeyPlacement(plan.topic, plan.partition_count)
+        """The first keys of a dump in the partitions that they come from, whether they keep these or not."""
         self.hashed_keys: set[bytes] = set()
         """The first keys of the other records."""
         self.oldest_ms: int | None = None
@@ -129,8 +134,6 @@ class InputFacts:
         self.last_own: dict[int, OwnRecord] = {}
         """Each partition's first and last record, among those that come from a topic with the target's name."""
         self.schema_uses: dict[SchemaTag, SchemaUse] = {}
-        self.default_messages: dict[str, str] = {}
-        """For "key" and "value", the Protobuf message that is written only because it is its file's first."""
         self._last_offsets: dict[tuple[str | None, int | None], int] = {}
         self._keys_by_source: defaultdict[str | None, dict[int, int]] = defaultdict(dict)
         """Source topic -> a key's hash -> its first partition."""
@@ -167,6 +170,17 @@ class InputFacts:
         self.hashed_keys.add(key)
         return True
 
+    def add_source_places(self, records: Sequence[NewRecord]) -> Iterable[None]:
+        """Add the next records of a dump, with their source's partitions. Yields after each key."""
+        source, checks_keys = self.source_keys, self._plan.checks_keys and self._plan.partition_count > 1
+        source.add(None, max((each.partition or 0 for each in records), default=0))
+        for record in records:
+            if not checks_keys or source.key_count >= _CHECKED_KEYS:
+                return
+            if record.partition is not None:
+                source.add(record.key, record.partition)
+                yield None
+
     def add_source_keys(self, topic: str | None, partition: int, keys: Sequence[bytes | None]) -> None:
         """Add the keys of records that come from one partition."""
         if self.split_key is not None:
@@ -178,15 +192,11 @@ class InputFacts:
         elif len(partitions) < _TRACKED_KEYS:
             partitions.update(dict.fromkeys(map(hash, filter(None, keys)), partition))
 
-    def add_origins(self, records: Sequence[NewRecord], rows: Sequence[dict[str, Any]]) -> dict[int, Reversal]:
-        """Add where the next records of a dump come from. `rows` are their lines, which all have an offset.
-
-        Returns the first reversal of each partition whose offsets go backwards, under the index of its line.
-        """
+    def add_origins(self, records: Sequence[NewRecord], rows: Sequence[dict[str, Any]]) -> None:
+        """Add where the next records of a dump come from. `rows` are their lines, which all have an offset."""
         indexes_by_source = defaultdict(list)
         for index, row in enumerate(rows):
             indexes_by_source[_topic_of(row), row.get("partition")].append(index)
-        reversals = {}
         for (topic, partition), indexes in indexes_by_source.items():
             offsets = [rows[index]["offset"] for index in indexes]
             if topic == self._plan.topic:
@@ -199,13 +209,10 @@ class InputFacts:
                     self.has_new_partitions = True
             offsets.insert(0, self._last_offsets.get((topic, partition), offsets[0]))
             self._last_offsets[topic, partition] = offsets[-1]
-            if offsets != sorted(offsets):
+            # Without a partition, the lines may come from several.
+            if self.reversal is None and partition is not None and offsets != sorted(offsets):
                 place = next(place for place in range(len(indexes)) if offsets[place + 1] < offsets[place])
-                reversal = Reversal(Origin(topic, partition, offsets[place + 1]), offsets[place])
-                reversals[indexes[place]] = reversal
-                if partition is not None:  # without it, the lines may come from several partitions
-                    self.reversal = self.reversal or reversal
-        return reversals
+                self.reversal = Reversal(Origin(topic, partition, offsets[place + 1]), offsets[place])
 
     def add_foreign_ids(
         self, records: Sequence[NewRecord], rows: Sequence[dict[str, Any]], parts: Iterable[str] = PARTS
@@ -218,7 +225,7 @@ class InputFacts:
             for tag, indexes in indexes_by_tag.items():
                 if tag not in self.schema_uses or self.schema_uses[tag].may_be_chance:
                     lines = [(column[index] or b"", records[index].headers, rows[index]) for index in indexes]
-                    if use := _first_use(tag, lines, is_rare=share < _RARE_SHARE):
+                    if use := _first_use(tag, lines, share):
                         self._add_use(tag, use)
 
     def _add_use(self, tag: SchemaTag, use: SchemaUse) -> None:
@@ -246,9 +253,12 @@ def _group_by_tag(part: str, column: Sequence[bytes | None], headers: Sequence[H
 
 
 def _first_use(
-    tag: SchemaTag, lines: Sequence[tuple[bytes, Headers, dict[str, Any]]], *, is_rare: bool
+    tag: SchemaTag, lines: Sequence[tuple[bytes, Headers, dict[str, Any]]], share: float
 ) -> SchemaUse | None:
-    """Describe the first of a tag's lines that has kept its source's id, if there is one."""
+    """Describe the first of a tag's lines that has kept its source's id, if there is one.
+
+    `share` is the part of all keys or values that have any tag.
+    """
     for data, headers, row in lines:
         digest = source_digest(row, tag.part, tag.name)
         if digest is None:
@@ -258,9 +268,9 @@ def _first_use(
             return use
         # Keys are often binary: Streams' windowed key for the integer 7 begins like id 1792. The long 20,000,000
         # begins like id 1. One of 65,536 random values, such as UUIDs, begins like an id too.
-        if tag.part == "key" or is_rare or all(len(each) == _LONG_BYTES for each, _, _ in lines):
+        if tag.part == "key" or share < _RARE_SHARE or all(len(each) == _LONG_BYTES for each, _, _ in lines):
             return use._replace(may_be_chance=True, others=[each for each, _, _ in lines[1:_SAMPLES]])
-        return use
+        return use._replace(is_prevalent=share > _MOST and len({each for each, _, _ in lines[:_SAMPLES]}) > 1)
     return None
 
 
@@ -296,8 +306,6 @@ class TargetFacts:
         self.placement: KeyPlacement | None = None
         self.recent_tags: Mapping[SchemaTag, Mapping[bytes, Headers]] | None = None
         """The tags of the last records. Each has the distinct beginnings of its keys or values, with their headers."""
-        self.recent_messages: dict[str, set[str]] = {}
-        """The Protobuf messages of the last records, for "key" and "value"."""
         self.is_registry_unknown = False
         """Whether the cluster may have a registry that klamm cannot ask."""
         self.registered: dict[SchemaTag, Registered | None] = {}

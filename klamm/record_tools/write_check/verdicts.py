@@ -12,6 +12,7 @@ from klamm.findings import Finding, Kind
 from klamm.record_tools.write_check.choices import partitions_fit
 from klamm.record_tools.write_check.facts import InputFacts, SchemaTag, SchemaUse, TargetFacts, WritePlan
 from klamm.schemas.record_json import doubt_about_unit
+from klamm.schemas.wire_prefix import naming_header
 
 _STRAY_SHARE: Final = 0.2
 """Up to this share of a topic's keys may have been placed by hand, without a doubt about its partitioner."""
@@ -41,14 +42,6 @@ def judge_schemas(plan: WritePlan, records: InputFacts, target: TargetFacts) -> 
             is_certain = use.fingerprint or isinstance(tag.name, UUID)
             start = f"a {tag.part} has {'' if is_certain else 'what looks like '}{_tag_text(tag)}"
             yield Finding(problem.kind, f"{start}, {problem.text}")
-    for part, written in records.default_messages.items():
-        held = target.recent_messages.get(part)
-        if held and written not in held:
-            text = (
-                f"the {part}s would be written as {written}, the first message of their schema, "
-                f"but the recent {part}s in {plan.topic} are {', '.join(sorted(held))}"
-            )
-            yield Finding(Kind.OTHER_MESSAGE, text)
 
 
 def _schema_problem(plan: WritePlan, tag: SchemaTag, use: SchemaUse, target: TargetFacts) -> Finding | None:
@@ -59,9 +52,12 @@ def _schema_problem(plan: WritePlan, tag: SchemaTag, use: SchemaUse, target: Tar
         text = "which klamm cannot look up: in another registry than the source's, it is another schema"
         return Finding(Kind.UNCHECKED_SCHEMA, text) if target.is_registry_unknown and not is_usual else None
     found = target.registered[tag]
+    # Without any of these, the data may be a test's bad record, or binary data that begins like an id.
+    is_meant = use.fingerprint or use.is_prevalent or tag.part in target.parts_with_subject or naming_header(tag.part, use.headers)
+    kind = Kind.FOREIGN_SCHEMA if is_meant else Kind.UNCHECKED_SCHEMA
     if found is None:
         is_known_elsewhere = is_usual and not use.fingerprint
-        return None if is_known_elsewhere else Finding(Kind.FOREIGN_SCHEMA, "which the target's registry does not have")
+        return None if is_known_elsewhere else Finding(kind, "which the target's registry does not have")
     meaning = f"which is {found.name or 'a schema'} in the target's registry"
     if found.subjects:
         meaning += f" (subject {found.subjects[0]})"
@@ -69,7 +65,7 @@ def _schema_problem(plan: WritePlan, tag: SchemaTag, use: SchemaUse, target: Tar
         is_same = use.fingerprint == found.fingerprint
         return None if is_same else Finding(Kind.FOREIGN_SCHEMA, f"{meaning}, but not the schema that the dump names")
     if not found.can_decode:
-        return Finding(Kind.FOREIGN_SCHEMA, f"{meaning}, and cannot be decoded with that schema")
+        return Finding(kind, f"{meaning}, and cannot be decoded with that schema")
     if isinstance(tag.name, UUID) or found.subjects is None or is_usual:  # a GUID is a hash of the schema
         return None
     # TopicRecordNameStrategy appends the type's name to the topic's.
