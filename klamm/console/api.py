@@ -96,7 +96,7 @@ class ConsoleApi:
         }
         self._changes: dict[str, Operation] = {
             "/api/records": for_user(producing.produce),
-            "/api/records/encode": producing.encode,
+            "/api/records/encode": for_user(producing.encode),
             "/api/records/copy": self._records.copy,
             "/api/topics": for_user(changes.create_topic),
             "/api/topic/delete": for_user(changes.delete_topic),

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.positions import parse_time
 from klamm.console.errors import ConsoleError
+from klamm.findings import AS_JSON, Allowed, Kind, parse_kinds
 from klamm.record_tools.filter_compiler import FilterError, RecordFilter, parse_filter
 from klamm.schemas.exact_json import read_exact
 
@@ -89,6 +90,16 @@ class Parameters:
         if not isinstance(value, int) or isinstance(value, bool) or not low <= value <= high:
             raise ConsoleError(400, f"{name} must be a number from {low} to {high}, not {str(value)[:100]!r}")
         return value
+
+    def allowed(self, kinds: Collection[Kind]) -> Allowed:
+        """Return the kinds of findings that the field `allow` lists. `kinds` are those that the route can find."""
+        names = self.get("allow", [])
+        if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
+            raise ConsoleError(400, "allow must be a list of kinds of findings")
+        try:
+            return Allowed(parse_kinds(names, kinds), AS_JSON)
+        except ValueError as error:
+            raise ConsoleError(400, str(error)) from None
 
     def flag(self, name: str) -> bool:
         return self.get(name) in (True, "true", "1", "yes", "")

@@ -1,19 +1,18 @@
-"""The check before records are written: when it warns, when it must not, and what it asks the cluster."""
+"""The check before records are written: what it puts right, refuses and lets pass, and what it asks the cluster."""
 
 import json
 import re
 import time
 from contextlib import closing
 from http.client import HTTPConnection
-from itertools import count
-from types import SimpleNamespace
 
 import pytest
 
 from compat.features.commands.in_process import klamm
 from klamm.cli import advisory_client
-from klamm.cli.commands import registry_hints
+from klamm.cli.commands import own_registry
 from klamm.client.key_placement import KeyPlacement
+from klamm.client.partitioners import HASHES
 from klamm.http.message import Response
 from klamm.record_tools.write_check import check, target_queries
 from klamm.record_tools.write_check.facts import InputFacts
@@ -45,8 +44,7 @@ def running():
 @pytest.fixture(autouse=True)
 def patient(monkeypatch):
     monkeypatch.setattr(advisory_client, "_TIMEOUT_S", 30)
-    monkeypatch.setattr(registry_hints, "_TIMEOUT_S", 30)
-    monkeypatch.setattr(registry_hints, "_SCHEMA_TIMEOUT_S", 30)
+    monkeypatch.setattr(own_registry, "_TIMEOUT_S", 30)
     monkeypatch.setattr(check, "_BUDGET_MS", 30_000)
     monkeypatch.setattr(target_queries, "_READ_LIMIT", target_queries._READ_LIMIT._replace(time_ms=30_000))
 
@@ -92,7 +90,10 @@ def test_ids_of_the_same_registry_give_no_warning(cluster):
     assert warnings_of("produce plain --json", raw) == warnings_of("produce plain --json -r auto", decoded) == ""
     dead_letters = klamm("consume", "plain", "--exit", "--json").out.replace('"plain"', '"dead"')
     assert warnings_of("produce plain --json", dead_letters) == ""  # its records have the same id
-    assert refused("produce events --json", dead_letters) == "foreign-schema"
+    assert warnings_of("produce events --json", dead_letters) == ""  # the fingerprints prove the schema
+    without_fingerprints = klamm("consume", "plain", "--exit", "--json", "--registry=").out.replace('"plain"', '"dead"')
+    cluster.reset()
+    assert refused("produce events --json", without_fingerprints) == "foreign-schema"
 
 
 def test_an_id_whose_schema_does_not_fit_the_bytes(cluster):
@@ -123,7 +124,9 @@ def test_binary_data_that_begins_like_an_id(cluster):
     uuids = [binary(bytes([number]) * 2 + bytes(range(1, 15))) for number in range(200)]
     assert warnings_of("produce plain --json", dump(*({"key": each, "value": each} for each in uuids))) == ""
     # The keys' many ids must not crowd out a value's.
-    assert "foreign-schema" in refused("produce plain --json", dump(*windowed, *[{"value": "\0\0\0\0\x63\1"}] * 9))
+    assert "foreign-schema" in refused(
+        "produce plain --json", dump(*windowed, *[{"value": f"\0\0\0\0\x63{n}"} for n in range(300)])
+    )
 
 
 def test_keys_of_a_topic_with_a_key_subject_are_checked(cluster):
@@ -134,14 +137,37 @@ def test_keys_of_a_topic_with_a_key_subject_are_checked(cluster):
 
 def test_ids_that_cannot_be_looked_up(cluster, monkeypatch):
     raw = klamm("consume", "typed", "--exit", "--json").out.replace('"typed"', '"old"')
-    monkeypatch.setattr(registry_hints, "find_registry", lambda client: None)  # as with Apache Kafka
+    monkeypatch.setattr(own_registry, "find_registry", lambda client: None)  # as with Apache Kafka
     assert "cannot look up" in warnings_of("produce plain --json", raw)
     assert warnings_of("produce events --json --registry=", raw) == warnings_of("produce typed --json", raw) == ""
 
 
-def test_the_first_protobuf_message_in_a_topic_of_another(cluster):
-    assert warnings_of("produce events -r auto --value-message Paid", '{"id": 1}') == ""
-    assert refused("produce events -r auto", '{"id": 2}\n{"id": 3}') == "other-message"
+def test_stray_bytes_that_begin_like_an_unknown_id_only_warn(cluster):
+    said = warnings_of("produce plain --json", dump({"value": "\0\0\0\0\x63"}, {}, {}))
+    assert "--allow unchecked-schema" in said and len(cluster.records("plain")) == 3
+
+
+def test_protobuf_gets_the_topics_message(cluster):
+    assert warnings_of("produce events --value-message Paid", '{"id": 1}') == ""
+    assert warnings_of("produce events", '{"id": 2}') == ""
+    Console({"console": cluster.console_url}).post("records", topic="events", value='{"id": 3}')
+    assert [each.value_schema["message"] for each in cluster.records("events", decode=True)] == ["Paid"] * 3
+    assert warnings_of("produce events --value-message Created", '{"id": 4}') == ""
+    assert refused("produce events", '{"id": 5}') == "other-message"
+    assert len(cluster.records("events")) == 4
+
+
+def test_a_value_that_fits_one_of_the_topics_messages_gets_that_one(cluster):
+    text = EVENTS.replace("Paid { int32 id", "Paid { int32 cents")
+    cluster.create_topic("mixed")
+    Console({"console": cluster.registry_url}).ask(
+        "/subjects/mixed-value/versions", json.dumps({"schemaType": "PROTOBUF", "schema": text}).encode(),
+        Content_Type="application/json",
+    )  # fmt: skip
+    for message in "Created", "Paid":
+        warnings_of(f"produce mixed --value-message {message}", "{}")
+    assert warnings_of("produce mixed", '{"cents": 1}\n{"id": 2}') == ""
+    assert [each.value_schema["message"] for each in cluster.records("mixed", decode=True)[2:]] == ["Paid", "Created"]
 
 
 def register(cluster, subject, schema):
@@ -235,15 +261,114 @@ def test_a_few_keys_that_were_placed_by_hand_give_no_warning_for_others(cluster)
     assert warnings_of("produce keyed -K :", keyed(range(30, 50))) == ""
 
 
-def test_the_console_warns_only_of_a_key_that_it_places(cluster):
-    warnings_of("produce keyed -K : --partitioner librdkafka", keyed(range(40)))
+def partitions_of_keys(cluster, topic):
+    return {(each.key.decode(), each.partition) for each in cluster.records(topic)}
+
+
+def test_produce_and_the_console_learn_the_partitioner(cluster):
+    warnings_of("produce keyed -K : --partitioner librdkafka", keyed(range(20)))
+    assert warnings_of("produce keyed -K :", keyed(range(10, 30))) == ""
+    for number in range(25, 35):
+        Console({"console": cluster.console_url}).post("records", topic="keyed", key=f"user-{number}", value=None)
+    assert partitions_of_keys(cluster, "keyed") == placed_by("librdkafka", range(35), 4)
+
+
+def placed_by(partitioner, numbers, count):
+    return {(f"user-{number}", HASHES[partitioner](b"user-%d" % number) % count) for number in numbers}
+
+
+def test_a_topic_with_a_custom_partitioner_needs_the_partition(cluster):
+    cluster.produce("keyed", records=[{"key": f"user-{n}", "value": "x", "partition": n % 4} for n in range(40)])
+    assert refused("produce keyed -K :", keyed([77])) == "key-placement"
     console = Console({"console": cluster.console_url})
-    partitions = {each.key.decode(): each.partition for each in cluster.records("keyed")}
-    for key in "user-0", "user-1", "user-2", "user-3":
-        assert "warnings" not in console.post("records", topic="keyed", key=key, value=None, partition=partitions[key])
-    sent = {key: console.post("records", topic="keyed", key=key, value=None) for key in ("user-0", "user-1", "user-2")}
-    missed = [key for key in sent if sent[key]["partition"] != partitions[key]]
-    assert missed and all(f"'{key}' has records in partition" in sent[key]["warnings"][0] for key in missed)
+    body = {"topic": "keyed", "key": "user-77", "value": "x"}
+    refusal = console.ask("/api/records", json.dumps(body).encode(), Content_Type="application/json")
+    assert refusal.status == 409 and '"allow": ["key-placement"]' in refusal.json["error"]
+    assert len(cluster.records("keyed")) == 40
+    assert warnings_of("produce keyed -K : -p 1", keyed([77])) == ""
+    assert console.post("records", **body | {"key": "user-78"}, allow=["key-placement"])["count"] == 1
+
+
+def test_a_topic_that_has_grown_or_spreads_its_keys_is_not_refused(cluster):
+    cluster.create_topic("grown", 3)
+    warnings_of("produce grown -K : --partitioner librdkafka", keyed(range(40)))
+    warnings_of("topics add-partitions grown --total 5")
+    assert warnings_of("produce grown -K :", keyed(range(60))) == ""
+    assert partitions_of_keys(cluster, "grown") >= placed_by("librdkafka", range(60), 5)
+    cluster.produce("keyed", records=[{"key": f"user-{n % 15}", "value": "x", "partition": n % 4} for n in range(45)])
+    assert warnings_of("produce keyed -K :", keyed(range(30))) == ""
+
+
+def dump_of(places):
+    return dump(*({"key": key, "partition": index} for key, index in sorted(places, key=lambda each: each[::-1])))
+
+
+@pytest.mark.parametrize("source_count", [1, 3, 4, 6, 8])
+def test_a_dump_keeps_its_partitions_only_if_they_fit(cluster, source_count):
+    warnings_of("produce keyed --json", dump_of(placed_by("librdkafka", range(60), source_count)))
+    assert partitions_of_keys(cluster, "keyed") == placed_by("librdkafka" if source_count > 1 else "java", range(60), 4)
+
+
+def test_a_dump_of_a_custom_partitioner_keeps_its_partitions(cluster, from_file):
+    places = {(f"user-{number}", number % 4) for number in range(60)}
+    assert from_file("produce keyed --json", dump_of(places)).err == ""  # the first lines only show partition 0
+    assert partitions_of_keys(cluster, "keyed") == places
+
+
+def test_a_pipe_stops_if_the_partitions_that_it_has_kept_turn_out_wrong(cluster, monkeypatch):
+    first, later = dump({"key": "b", "partition": 3}, {"key": "c", "partition": 3}), dump({"key": "d", "partition": 9})
+    monkeypatch.setattr("klamm.cli.commands.produce.input_chunks", lambda: iter([first.encode(), later.encode()]))
+    assert refused("produce keyed --json") == "key-placement"
+
+
+# -- files and pipes
+
+
+@pytest.fixture
+def from_file(tmp_path, monkeypatch):
+    """Run a command whose input is a file, which it reads in small chunks."""
+    monkeypatch.setattr("klamm.cli.record_streams._READ_BYTES", 1000)
+
+    def run(command, text):
+        (tmp_path / "input").write_text(text)
+        with (tmp_path / "input").open() as file:
+            return klamm(*command.split(), stdin=file)
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("last", "status"),
+    [({"timestamp": ago(10)}, 1), ({"offset": 0}, 1), ({"valeu": 1}, 2)],
+    ids=["old", "reversed", "invalid"],
+)
+def test_a_file_is_judged_as_a_whole_and_a_pipe_as_it_arrives(cluster, from_file, last, status):
+    text = dump(*[{}] * 100, last)
+    assert from_file("produce plain --json", text).status == status
+    assert cluster.records("plain") == []
+    done = klamm("produce", "plain", "--json", stdin=text)
+    stored_count = len(cluster.records("plain"))
+    assert done.status == status and stored_count and f"--lines {stored_count + 1}-" in done.err
+
+
+def test_a_topic_that_the_load_creates_keeps_old_records(cluster, from_file):
+    assert from_file("produce from-file --json", dump(*[{}] * 100, {"timestamp": ago(10)})).err == ""
+    assert warnings_of("produce piped --json", dump({"timestamp": ago(10)})) == ""
+    assert warnings_of("produce young --json", dump({"timestamp": ago(1)})) == ""
+    cluster.advance("8d")
+    assert [len(cluster.records(topic)) for topic in ("from-file", "piped", "young")] == [101, 1, 0]
+
+
+def test_a_refusal_creates_no_topic(cluster):
+    assert refused("produce missing --json", dump({"offset": 1}, {"offset": 0})) == "order"
+    assert "missing" not in klamm("topics", "list").out
+
+
+@pytest.mark.parametrize(("lines", "status"), [("1-9", 0), ("3-", 0), ("1,3", 2), ("1,7-", 2)])
+def test_lines_past_the_input(cluster, from_file, lines, status):
+    assert from_file(f"produce plain --lines {lines}", "a\nb\n").status == status
+    assert not (status and cluster.records("plain"))
+    assert klamm("produce", "plain", "--lines", lines, stdin="a\nb\n").status == status
 
 
 # -- order
@@ -279,7 +404,7 @@ def test_input_without_keys_timestamps_and_ids_needs_no_lookup(cluster, monkeypa
     assert warnings_of("produce keyed --json", dump({})) == ""
 
 
-def test_only_a_warning_reads_within_a_limit(cluster, monkeypatch):
+def test_only_the_default_reads_within_a_limit(cluster, monkeypatch):
     cluster.produce("keyed", records=[{"key": f"k{number}", "value": b"x" * 500_000} for number in range(12)])
     seen, add = set(), KeyPlacement.add
     monkeypatch.setattr(KeyPlacement, "add", lambda self, key, index: (seen.add(key), add(self, key, index)))
@@ -294,18 +419,12 @@ def test_no_lookup_begins_after_the_time_is_used_up(cluster, monkeypatch):
     assert warnings_of("produce plain --json", dump({"timestamp": ago(10)})) == ""
 
 
-def test_a_slow_registry_gets_one_timeout_for_all_ids(cluster, monkeypatch):
-    monkeypatch.setattr(registry_hints, "time", SimpleNamespace(monotonic=count(step=30).__next__))
-    said = warnings_of("produce plain --json", dump(*({"value": binary(id_prefix(50 + n) + b"x")} for n in range(9))))
-    assert "cannot look up" in said and len(cluster.records("plain")) == 9
-
-
 @pytest.mark.parametrize("error", [ConnectionRefusedError, TimeoutError])
 def test_a_registry_that_does_not_respond_fails_no_write(cluster, monkeypatch, error):
     def send(*_, **__):
         raise error
 
-    monkeypatch.setattr(registry_hints, "_send", send)
+    monkeypatch.setattr(own_registry, "_get", send)
     assert warnings_of("produce plain", "x") == ""
     assert "cannot look up" in warnings_of("produce plain --json", dump({"value": binary(id_prefix(50) + b"x")}))
 
@@ -349,6 +468,7 @@ def test_a_topic_that_only_has_the_sources_name_is_not_the_source(cluster):
     own = klamm("consume", "plain", "-e", "--json").out
     other = json.loads(own) | {"timestamp": ago(1)}
     assert warnings_of("produce plain --json", json.dumps(other)) == ""
+    assert warnings_of("produce plain --json", own.replace("tea", "rice")) == ""  # a corrected record
     assert "own-records" in refused("produce plain --json", own)
 
 
@@ -358,13 +478,6 @@ def test_the_registry_of_another_cluster_gets_a_warning_if_the_target_has_its_ow
         assert "another cluster's registry" in warnings_of(command, '"tea"')
         assert warnings_of(f"{command} -b {without.bootstrap_servers}", '"tea"') == ""
     assert warnings_of(f"produce typed -r {cluster.registry_url.replace('127.0.0.1', 'localhost')}", '"tea"') == ""
-
-
-def test_plain_lines_say_what_they_lose(cluster):
-    records = [{"topic": "old", "partition": 0, "offset": 0, "timestamp": 1, "value": "x"}]
-    assert "array of records" in warnings_of("produce plain", json.dumps(records))
-    assert warnings_of("produce plain -K : --tombstone", "a:") == ""
-    assert "pass --tombstone" in warnings_of("produce plain -K :", "a:")
 
 
 @pytest.mark.parametrize("options", ["", "--json"])

@@ -64,7 +64,7 @@ def test_copies_that_are_only_together_too_large(console: Console) -> None:
 def test_records_from_both_ends_and_from_positions(console: Console) -> None:
     console.post("topics", name="ordered", partitions=3)
     for number in range(12):
-        console.post("records", topic="ordered", value=str(number), partition=number % 3, timestamp=1000 + number)
+        console.post("records", topic="ordered", value=str(number), partition=number % 3, allow=["retention"], timestamp=1000 + number)
     numbers = [str(number) for number in range(12)]
     assert values(console.get("records", topic="ordered")) == numbers[::-1]
     assert values(console.get("records", topic="ordered", start="oldest")) == numbers
@@ -81,7 +81,7 @@ def test_records_of_many_partitions(console: Console) -> None:
     """The first page reads only the partitions that have its records."""
     console.post("topics", name="wide", partitions=60)
     for number in range(60):
-        console.post("records", topic="wide", value=str(number), partition=(7 * number) % 60, timestamp=1000 + number)
+        console.post("records", topic="wide", value=str(number), partition=(7 * number) % 60, allow=["retention"], timestamp=1000 + number)
     assert values(console.get("records", topic="wide", limit=3)) == ["59", "58", "57"]
     assert values(console.get("records", topic="wide", limit=3, start="oldest")) == ["0", "1", "2"]
     assert values(console.get("records", topic="wide", limit=2, start="time:1030")) == ["30", "31"]
@@ -176,7 +176,7 @@ def test_offsets_of_a_group(console: Console) -> None:
 
 def test_export(console: Console) -> None:
     console.post("topics", name="exported")
-    console.post("records", topic="exported", key="=1+1", value='{"a": 1}', timestamp=0)
+    console.post("records", topic="exported", key="=1+1", value='{"a": 1}', allow=["retention"], timestamp=0)
     text = console.ask("/api/export?topic=exported&format=csv").body.decode("utf-8-sig")
     assert text.splitlines()[1] == '0,0,1970-01-01T00:00:00.000+00:00,"\'=1+1","{""a"": 1}","",text,json,,'
     (line,) = console.ask("/api/export?topic=exported&format=jsonl").body.splitlines()

@@ -112,11 +112,11 @@ def test_a_record_is_sent_again_as_it_was(console: Console) -> None:
     console.post("topics", name="unedited")
     for part in parts:
         headers = [["", b64(part)], ["h\n", b64(part)], ["h\n", None]]
-        console.post("records", topic="unedited", key=b64(part), value=b64(part), headers=headers)
+        console.post("records", topic="unedited", key=b64(part), value=b64(part), headers=headers, allow=["unencoded"])
     originals = stored(console, "unedited")
     again = "(record) => page.bodyOf(record.topic, page.draftOf(record))"
     for body in called("draft.js", again, [[record] for record in originals]):
-        console.post("records", **body)
+        console.post("records", **body, allow=["unencoded"])
     assert [record["raw"] for record in stored(console, "unedited")] == [record["raw"] for record in originals] * 2
 
 

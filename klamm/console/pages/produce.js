@@ -10,6 +10,7 @@ import { html, useEffect, useState } from "./vendor/preact-htm.js";
 
 const PLAIN = ["text", "json", "short", "int", "long", "float", "double", "uuid", "hex", "base64", "null"];
 export const FORMATS = PLAIN.map((format) => [format, format === "json" || format === "uuid" ? format.toUpperCase() : format]);
+const WAY_OUT = / To go on anyway: "allow": \["([a-z-]+)"\]$/gm;
 const NO_SCHEMAS = { key: [], value: [] };
 
 // `from`: the partition and offset of a record to send again, such as 2.15.
@@ -28,6 +29,12 @@ export function Produce({ parameters, from, cluster, onClose }) {
   <//>`;
 }
 
+// A refusal ends with its way out, which the page offers as a button. `allowed`: the kinds that the request has allowed.
+function refusalOf(message, allowed) {
+  const kinds = [...message.matchAll(WAY_OUT)].map(([, kind]) => kind);
+  return { problem: message.replace(WAY_OUT, ""), allow: kinds.length ? [...allowed, ...kinds] : null };
+}
+
 function Form({ topic, record, schemas, cluster, notice }) {
   const [draft, setDraft] = useState(() => (record ? draftOf(record) : newDraft(schemas)));
   const [result, setResult] = useState({});
@@ -36,11 +43,11 @@ function Form({ topic, record, schemas, cluster, notice }) {
     setResult((before) => (before.isSending ? before : {}));
   };
   const body = bodyOf(topic, draft);
-  const produce = async (event) => {
+  const produce = async (event, allow = []) => {
     event.preventDefault();
     if (result.isSending) return;
     setResult({ isSending: true });
-    setResult(await send("/api/records", body).then((sent) => ({ sent }), (error) => ({ problem: error.message })));
+    setResult(await send("/api/records", { ...body, allow }).then((sent) => ({ sent }), (error) => refusalOf(error.message, allow)));
   };
   const { sent } = result;
   return html`<form class="fields" onSubmit=${produce}
@@ -63,6 +70,7 @@ function Form({ topic, record, schemas, cluster, notice }) {
         <${Link} to=${address("topic", { name: topic, record: `${sent.partition}.${sent.offset}` })}>
           partition ${sent.partition} at offset ${number(sent.offset)}<//></span>`}
       <${Menu} title="Copy as"><${Encoded} body=${body} cluster=${cluster} /><//>
+      ${result.allow && html`<button type="button" onClick=${(event) => produce(event, result.allow)}>Send anyway</button>`}
       <button class="main" disabled=${result.isSending}>Send</button>
     </div>
   </form>`;

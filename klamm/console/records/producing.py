@@ -11,15 +11,16 @@ from urllib.parse import quote
 from uuid import UUID
 
 from klamm.client.operation import LOOKUP_CLIENT_ID
-from klamm.client.partitioners import JAVA
 from klamm.client.producing import NewRecord, Producer
 from klamm.console.errors import ConsoleError
 from klamm.console.parameters import Parameters
-from klamm.findings import Kind
+from klamm.findings import Finding, Kind, Refusal
 from klamm.kproto.errors import KafkaError
 from klamm.record_tools.formats import NUMBERS
-from klamm.record_tools.write_check.check import WriteCheck
-from klamm.record_tools.write_check.facts import WritePlan
+from klamm.record_tools.write_check.check import TargetRegistry, WriteCheck
+from klamm.record_tools.write_check.facts import WritePlan, schema_tag
+from klamm.record_tools.write_check.messages import form_for
+from klamm.record_tools.write_check.target_queries import has_subject
 from klamm.runtime.steps import Pace
 from klamm.schemas.budget import Budget
 from klamm.schemas.exact_json import decimal_of, read_exact, write_exact
@@ -49,7 +50,11 @@ _FORMATS: Final = ("text", "json", *NUMBERS, "uuid", "base64", "hex")
 _OF_SCHEMA: Final = ("subject", "message", "like")
 _OFFERS_MAX: Final = 50
 _LOOKUP_TIMEOUT_MS: Final = 2000
-_ADVICE: Final = {Kind.KEY_PLACEMENT: "To follow the topic's records, enter the partition"}
+_KINDS: Final = (Kind.UNENCODED, Kind.OTHER_MESSAGE, Kind.KEY_PLACEMENT, Kind.RETENTION)
+_ADVICE: Final = {
+    Kind.KEY_PLACEMENT: "To follow the topic's records, enter the partition",
+    Kind.RETENTION: "Raise retention.ms, or leave out the timestamp",
+}
 
 
 class Producing:
@@ -60,30 +65,27 @@ class Producing:
     def produce(self, cluster: Cluster, parameters: Parameters) -> Work[Json]:
         """Produce a record, or several copies of it. In copies, `{{n}}` is replaced by the copy's number.
 
-        The result has `warnings` if the write check has any.
+        A finding is refused with status 409, unless the field `allow` lists its kind.
         """
-        own = ClusterClient(cluster.broker, LOOKUP_CLIENT_ID, _LOOKUP_TIMEOUT_MS)
-        with closing(own.for_user(parameters.request).retrying_for(0)) as lookups:
+        with closing(_lookups(cluster, parameters)) as lookups:
             return (yield from self._produce(cluster, lookups, parameters))
 
     def _produce(self, cluster: Cluster, lookups: ClusterClient, parameters: Parameters) -> Work[Json]:
         chosen = [] if parameters.get("partition") in (None, "") else [parameters.number("partition")]
         topic = cluster.topic(parameters.text("topic"), *chosen)
         copies = parameters.number("copies", 1, 1, _COPIES_MAX)
-        entered = _InputSerializer(self._schemas.fresh(), parameters, copies)
+        plan = WritePlan(topic.name, len(topic.partitions), checks_keys=not chosen)
+        entered = _InputSerializer(self._schemas.fresh(), parameters, copies, plan, lookups)
         headers = yield from entered.headers()
         now_ms = cluster.broker.kafka_clock.time_ms()
         timestamp = parameters.number("timestamp", now_ms)
         given_ms = None if timestamp == now_ms else timestamp
-        plan = WritePlan(topic.name, len(topic.partitions), JAVA, checks_keys=not chosen)
-        check = WriteCheck(plan, lookups.run, _ADVICE)
-        warnings: list[str] = []
         _refuse_accidental_tombstone(parameters)
         producer, records, size = Producer(topic.name, 0), list[NewRecord](), 0
         for number in range(copies):
             copy = number if copies > 1 else None  # a single record may be a resent one that contains a literal {{n}}
-            key = yield from entered.data(parameters.get("key"), "key", headers, copy)
-            value = yield from entered.data(parameters.get("value"), "value", headers, copy)
+            key = yield from entered.part("key", headers, copy)
+            value = yield from entered.part("value", headers, copy)
             index = chosen[0] if chosen else None
             if index is None and key is None:  # round-robin over the partitions
                 self._next += 1
@@ -91,7 +93,8 @@ class Producing:
             records.append(NewRecord(index, key, value, headers, given_ms))
             size += len(key or b"") + len(value or b"")
             if len(records) == _SENT_RECORDS or size >= _SENT_BYTES or number == copies - 1:
-                warnings += [each.text for each in (yield from check.before_writing(records, now_ms))]
+                yield from entered.enforce(records, now_ms, sent_count=number + 1 - len(records))
+                producer.partitioner = entered.check.partitioner
                 for result in (yield from cluster.run(producer.produce(records, timestamp))):
                     if isinstance(result, KafkaError):
                         raise result
@@ -99,17 +102,20 @@ class Producing:
                 records, size = [], 0
             elif not number % 50:
                 yield
-        sent: Json = {"topic": topic.name, "count": copies, "partition": last.partition, "offset": last.offset}
-        return sent | {"warnings": warnings} if warnings else sent
+        return {"topic": topic.name, "count": copies, "partition": last.partition, "offset": last.offset}
 
-    def encode(self, parameters: Parameters) -> Work[Json]:
+    def encode(self, cluster: Cluster, parameters: Parameters) -> Work[Json]:
         """Return the key, value and headers that `produce` would send, in base64."""
-        parameters.accept("topic", "partition", "copies", "timestamp")
-        entered = _InputSerializer(self._schemas.fresh(), parameters, 1)
-        headers = yield from entered.headers()
-        parts: Json = {"headers": [[name, base64_or_null(data)] for name, data in headers]}
-        for part in PARTS:
-            parts[part] = base64_or_null((yield from entered.data(parameters.get(part), part, headers)))
+        parameters.accept("partition", "copies", "timestamp")
+        name = parameters.text("topic", "")
+        topic = cluster.image.topics.by_name.get(name)
+        plan = WritePlan(name, len(topic.partitions) if topic else 1, is_empty=topic is None)
+        with closing(_lookups(cluster, parameters)) as lookups:
+            entered = _InputSerializer(self._schemas.fresh(), parameters, 1, plan, lookups)
+            headers = yield from entered.headers()
+            parts: Json = {"headers": [[name, base64_or_null(data)] for name, data in headers]}
+            for part in PARTS:
+                parts[part] = base64_or_null((yield from entered.part(part, headers)))
         return parts
 
     def schemas(self, parameters: Parameters) -> Work[Json]:
@@ -137,6 +143,11 @@ class Producing:
         return offers
 
 
+def _lookups(cluster: Cluster, parameters: Parameters) -> ClusterClient:
+    own = ClusterClient(cluster.broker, LOOKUP_CLIENT_ID, _LOOKUP_TIMEOUT_MS)
+    return own.for_user(parameters.request).retrying_for(0)
+
+
 def _refuse_accidental_tombstone(parameters: Parameters) -> None:
     """Refuse a record that has an unknown field in place of its value. Call it after reading all other fields."""
     unknown = [name for name in parameters.unused() if name != "key"]
@@ -152,11 +163,60 @@ def _example(schemas: Schemas, codec: Codec) -> Work[str]:
 
 
 class _InputSerializer:
-    """Serializes the key, value and headers that a user has entered. Methods raise ConsoleError for invalid input."""
+    """Serializes and judges the key, value and headers that a user has entered. Methods raise ConsoleError."""
 
-    def __init__(self, schemas: Schemas, parameters: Parameters, copies: int) -> None:
+    def __init__(
+        self, schemas: Schemas, parameters: Parameters, copies: int, plan: WritePlan, lookups: ClusterClient
+    ) -> None:
         self._schemas, self._parameters = schemas, parameters
         self._budget = Budget(copies * len(parameters.request.body))
+        self._topic, self._allowed = plan.topic, parameters.allowed(_KINDS)
+        self.check = WriteCheck(plan, lookups.run, _ADVICE, partial(TargetRegistry, schemas))
+        self._findings: dict[Kind, Finding] = {}
+        self._latest: dict[str, tuple[Form, set[str]] | None] = {}
+
+    def enforce(self, records: list[NewRecord], now_ms: int, sent_count: int) -> Work[None]:
+        """Judge the next records before they are sent."""
+        findings = yield from self.check.before_writing(records, now_ms)
+        try:
+            self._allowed.enforce([*self._findings.values(), *findings])
+        except Refusal as refusal:
+            sent = f"\nThe first {sent_count} copies have been sent" if sent_count else ""
+            raise ConsoleError(409, f"{refusal}{sent}") from None
+
+    def part(self, part: str, headers: Headers, copy: int | None = None) -> Work[bytes | None]:
+        """Serialize the key or value. JSON for a topic that has a schema is encoded with it."""
+        entry = self._parameters.get(part)
+        data = yield from self.data(entry, part, headers, copy)
+        if data is None or Kind.UNENCODED in self._allowed.kinds or schema_tag(part, data, headers):
+            return data
+        if part not in self._latest:
+            self._latest[part] = yield from self._latest_form(part)
+        if (latest := self._latest[part]) is None:
+            return data
+        first, held = latest
+        try:
+            if isinstance(entry, dict) and entry.get("format", "text") not in ("text", "json"):
+                raise ValueError("it has no schema id")
+            content = yield from self._schemas.aside(lambda: read_exact(data.decode()), len(data))
+            form = yield from form_for(self._schemas, first, part, content, held)
+            if isinstance(form, Finding):
+                self._findings.setdefault(form.kind, form._replace(text=f"{form.text}. Choose the message"))
+                form = first
+            return (yield from self._schemas.convert(partial(form.write, content), len(data), self._budget))
+        except ValueError as error:
+            text = f"the {part} does not fit the schema of {self._topic}: {error}"
+            self._findings.setdefault(Kind.UNENCODED, Finding(Kind.UNENCODED, text))
+            return data
+
+    def _latest_form(self, part: str) -> Work[tuple[Form, set[str]] | None]:
+        """Return the topic's latest schema with the Protobuf messages that its records hold, or None if it has none."""
+        subject = f"{self._topic}-{part}"
+        with suppress(ValueError):
+            if self._schemas.has_registry and (yield from has_subject(self._schemas, subject)):
+                schema, _ = yield from self._schemas.of_subject(subject)
+                return schema.form(), (yield from self.check.recent_messages(part)) if len(schema.codecs) > 1 else set()
+        return None
 
     def headers(self) -> Work[Headers]:
         pairs = self._parameters.get("headers") or []
