@@ -17,6 +17,7 @@ def add_allow_argument(parser: argparse.ArgumentParser, *kinds: Kind) -> None:
             except ValueError as error:
                 raise argparse.ArgumentError(self, str(error)) from None
 
+    parser.set_defaults(possible_kinds=kinds)
     names = ", ".join(map(str, kinds))
     parser.add_argument(
         "--allow",

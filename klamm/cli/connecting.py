@@ -11,7 +11,7 @@ from typing import Final
 
 from klamm.cli.client_access import ClientSecurity, access_from, read_settings
 from klamm.client.blocking import Client, ConnectionFailed, Unreachable, failure_text
-from klamm.findings import Refusal
+from klamm.findings import Finding, Kind, Refusal
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.system.addresses import Address, address_text, parse_address
 from klamm.system.plain_text import plain
@@ -89,12 +89,19 @@ def open_client(
 
 
 def run_connected(args: argparse.Namespace, command: Callable[[Client, argparse.Namespace], int | None]) -> int:
-    """Connect to the cluster, run `command` and return its exit status. Errors are printed as a single line."""
+    """Connect to the cluster, run `command` and return its exit status. Errors are printed as a single line.
+
+    A reading command, which is one that has `--allow incomplete`, fails after it has printed an incomplete result.
+    """
 
     def connected() -> int:
         with open_client(parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout) as client:
             client.on_warning = report
-            return command(client, args) or 0
+            status = command(client, args) or 0
+        if not status and client.is_incomplete and Kind.INCOMPLETE in getattr(args, "possible_kinds", ()):
+            print(end="", flush=True)  # the result comes before the last line about it
+            args.allow.enforce([Finding(Kind.INCOMPLETE, "the result is incomplete")])
+        return status
 
     return run_reporting(connected)
 

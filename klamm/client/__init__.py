@@ -23,7 +23,8 @@ generator with the result, or throw a KafkaError into it:
     Backoff             False if `pause_ms` returns None; otherwise clear cached lookups, pause, and resume with True
     ReadClock           a monotonic time in milliseconds
     Unobserved          the operation's result, or KafkaError
-    Incomplete          None; show the warning to the user, if there is one
+    Incomplete          None; show the user what the result lacks, if there is a user
+    Notice              None; show the warning to the user, if there is one
     WantsWarnings       whether the driver shows such warnings
     Offload             the function's result or exception; an event loop should call it in a thread
 

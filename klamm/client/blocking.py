@@ -20,6 +20,7 @@ from klamm.client.operation import (
     FindCoordinators,
     FindLeaders,
     Incomplete,
+    Notice,
     Offload,
     Operation,
     ReadClock,
@@ -124,6 +125,8 @@ class Client:
         """
         self.on_warning: Callable[[str], object] | None = None
         """Called with each distinct warning: what a result leaves out, or that a request is retried after a timeout."""
+        self.is_incomplete = False
+        """Whether a result has left something out."""
         self._warnings: set[str] = set()
         self._opener: Client | None = None
         """The client whose `Unobserved` operation this one runs."""
@@ -187,7 +190,8 @@ class Client:
                     return client.run(effect.operation)
             case Offload():
                 return effect.function()
-            case Incomplete():
+            case Incomplete() | Notice():
+                self.is_incomplete = self.is_incomplete or isinstance(effect, Incomplete)
                 self._warn(effect.warning)
                 return None
             case WantsWarnings():

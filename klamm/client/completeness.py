@@ -10,7 +10,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from klamm.client.operation import ANY_BROKER, FindLeaders, Incomplete, Operation, Send, WantsWarnings, unobserved
+from klamm.client.operation import (
+    ANY_BROKER,
+    FindLeaders,
+    Incomplete,
+    Notice,
+    Operation,
+    Send,
+    WantsWarnings,
+    unobserved,
+)
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -24,10 +33,14 @@ def partition_names(partitions: Iterable[TopicPartition]) -> str:
     return ", ".join(names[:_NAMED_MAX]) + (f" and {len(names) - _NAMED_MAX} more" if len(names) > _NAMED_MAX else "")
 
 
+def unread_text(what: str, failures: Mapping[TopicPartition, KafkaError]) -> str:
+    """Say that `what`, such as "the records", cannot be read in some partitions. The first one gives the reason."""
+    return f"{what} in {partition_names(failures)} cannot be read ({failures[min(failures)]})"
+
+
 def warn_of_unread(what: str, failures: Mapping[TopicPartition, KafkaError]) -> Operation[None]:
-    """Warn that `what`, such as "the records", cannot be read in some partitions. The first one gives the reason."""
     if failures:
-        yield Incomplete(f"{what} in {partition_names(failures)} cannot be read ({failures[min(failures)]})")
+        yield Incomplete(unread_text(what, failures))
 
 
 def warn_of_down_brokers() -> Operation[None]:
@@ -47,22 +60,25 @@ def warn_of_offline_coordinators(topic: str, consequence: str) -> Operation[None
     if not (yield WantsWarnings()):
         return
     try:
-        reason = yield from unobserved(_offline_reason(topic))
+        gap = yield from unobserved(_offline_coordinators(topic, consequence))
     except KafkaError:  # a warning is not worth a failure, for example at the broker's connection limit
         return
-    if reason:
-        yield Incomplete(f"{consequence}, because {reason}")
+    if gap is not None:
+        yield gap
 
 
-def _offline_reason(name: str) -> Operation[str]:
+def _offline_coordinators(name: str, consequence: str) -> Operation[Incomplete | Notice | None]:
     topic = (yield FindLeaders([name]))[name]
     if not isinstance(topic, KafkaError):
-        offline_count = sum(leader < 0 for leader in topic.leaders.values())
-        return f"{offline_count} of the partitions of {name} have no leader" if offline_count else ""
-    # Ordinary users may not describe internal topics, but everybody may ask which brokers are down.
+        if offline_count := sum(leader < 0 for leader in topic.leaders.values()):
+            return Incomplete(f"{consequence}, because {offline_count} of the partitions of {name} have no leader")
+        return None
+    # Ordinary users may not describe internal topics, but everybody may ask which brokers are down. That is no
+    # evidence of a gap, because other brokers usually take over.
     if topic.code == errors.TOPIC_AUTHORIZATION_FAILED and (down := (yield from _down_brokers())):
-        return f"{_are_down(down)}, and this user may not check whether all partitions of {name} have a leader"
-    return ""
+        reason = f"{_are_down(down)}, and this user may not check whether all partitions of {name} have a leader"
+        return Notice(f"{consequence}, because {reason}")
+    return None
 
 
 def _down_brokers() -> Operation[list[int]]:

@@ -12,9 +12,9 @@ from typing import Any, Final
 from klamm.client.completeness import partition_names
 from klamm.client.groups import CONSUMER, assigned_partitions, commit_offsets, committed_offsets
 from klamm.client.offsets import EARLIEST, LATEST, Position, find_positions
-from klamm.client.open_transactions import find_stable_ends
-from klamm.client.operation import Backoff, FindLeaders, Incomplete, Operation
-from klamm.client.positions import locate
+from klamm.client.open_transactions import await_transactions, find_ends, hidden_records_warning, list_stable_ends
+from klamm.client.operation import Backoff, FindLeaders, Incomplete, Notice, Operation
+from klamm.client.positions import Located, locate
 from klamm.client.reading import BULK_STEP, Consumed, Reader
 from klamm.client.routing import by_topic, partitions_of, send_to_coordinator
 from klamm.kproto import errors
@@ -48,7 +48,8 @@ class Consumer:
 
     - `start` is the initial position in partitions that have no committed offset.
     - `indexes` selects the partitions to read. It cannot be combined with a group.
-    - If `has_end` is set, reading stops at the end offsets that the partitions had when they were assigned.
+    - If `has_end` is set, reading stops at the end offsets that the partitions had when they were assigned. With
+      `is_committed`, it waits for the transactions that were then open, up to the driver's timeout.
     - Without `commits`, the consumer joins its group but leaves the group's offsets as they are.
     - With `warns_of_positions`, it warns if `start` is ignored or looks like a mistake, and if a position is reset
       because it is outside the log. It always warns of records that it cannot read, and of a refused commit.
@@ -74,6 +75,10 @@ class Consumer:
         self._partitions: list[TopicPartition] = []
         """All partitions of the topics, including those assigned to other members."""
         self._reader: Reader | None = None
+        self._ends: dict[TopicPartition, int] | None = None
+        self._hidden_ends: dict[TopicPartition, int] = {}
+        """The log ends of the partitions in which an open transaction holds the reader back."""
+        self._transaction_wait = Backoff()
         self._processed: dict[TopicPartition, int] = {}
         self._committed: dict[TopicPartition, int] = {}
         """The positions of the last commit, or of the last assignment if that was later."""
@@ -84,7 +89,7 @@ class Consumer:
 
     @property
     def is_done(self) -> bool:
-        return self._reader is not None and self._reader.is_done
+        return self._reader is not None and self._reader.is_done and not self._hidden_ends
 
     def poll(self, now_ms: float, wait_ms: int, limit: int | None = None) -> Operation[list[Consumed]]:
         """Return the next records, as `Reader.read` does. `now_ms` is a monotonic time."""
@@ -99,7 +104,26 @@ class Consumer:
             has_paused = yield self._idle
             if not has_paused:  # the backoff has timed out, but an idle member waits indefinitely
                 self._idle = Backoff()
-        return (yield from self._reader.read(wait_ms, limit))
+        if self._reader.is_done and self._hidden_ends:
+            yield from self._pass_transactions(self._reader.positions)
+            return []
+        consumed = yield from self._reader.read(wait_ms, limit)
+        if self._ends is not None and self._reader.is_done:
+            positions = self._reader.positions
+            if unread := [each for each, end in self._ends.items() if positions[each] < end]:
+                yield Incomplete(f"the end of {partition_names(unread)} could not be read")
+        return consumed
+
+    def _pass_transactions(self, positions: Mapping[TopicPartition, int]) -> Operation[None]:
+        """Read on if the awaited transactions have ended. It pauses only once, so that heartbeats go on."""
+        stable_ends = yield from list_stable_ends(self._hidden_ends)
+        if warning := hidden_records_warning(stable_ends, self._hidden_ends):
+            if (yield self._transaction_wait):
+                return
+            yield Incomplete(warning)
+        self._hidden_ends = {}
+        self._ends = {**positions, **stable_ends}
+        self._read_from(positions)
 
     def put_back(self, consumed: Sequence[Consumed]) -> None:
         """Undo the polling of these records, as `Reader.put_back` does."""
@@ -140,39 +164,52 @@ class Consumer:
         unknown = [partition for partition in partitions if partition not in known]
         ignores_start = not previous and len(unknown) < len(partitions)
         if ignores_start and self._warns_of_positions and self._start.kind not in ("earliest", "latest"):
-            yield Incomplete(f"the position is ignored where group {self._group_id} has committed offsets")
+            yield Notice(f"the position is ignored where group {self._group_id} has committed offsets")
         added = {partition: Position("earliest") for partition in unknown if previous and partition not in previous}
         offsets = known | (yield from find_positions(added))
-        offsets |= yield from self._find_start([partition for partition in unknown if partition not in added])
-        ends = None
-        if self._has_end:
-            ends = yield from self._find_ends(partitions)
+        offsets |= yield from self._find_range(partitions, [each for each in unknown if each not in added])
         self._processed = {partition: offsets[partition] for partition in partitions}
         self._committed = dict(self._processed)
-        reset = LATEST if self._start.kind == "latest" else EARLIEST
+        self._read_from(self._processed)
+
+    def _read_from(self, positions: Mapping[TopicPartition, int]) -> None:
         self._reader = Reader(
-            self._processed,
-            ends,
+            positions,
+            self._ends,
             is_committed=self._is_committed,
-            reset=reset,
+            reset=LATEST if self._start.kind == "latest" else EARLIEST,
             warns_of_resets=self._warns_of_positions,
             step=BULK_STEP,
         )
 
-    def _find_start(self, partitions: list[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
-        located = yield from locate(partitions, self._start, self._wall_time_ms, is_committed=self._is_committed)
-        if self._warns_of_positions:
-            for warning in located.warnings:
-                yield Incomplete(warning)
+    def _find_range(
+        self, partitions: list[TopicPartition], unplaced: list[TopicPartition]
+    ) -> Operation[dict[TopicPartition, int]]:
+        """Set the ends of `partitions`, and return the offsets of `start` in the `unplaced` ones."""
+        located = yield from self._locate(unplaced)
+        if self._has_end and not self._is_committed:
+            self._ends = yield from find_positions(dict.fromkeys(partitions, Position("latest")))
+        elif self._has_end:
+            self._ends, hidden_ends = yield from find_ends(partitions)
+            kind = self._start.kind
+            if kind == "latest":  # none of the hidden records is wanted
+                hidden_ends = {each: end for each, end in hidden_ends.items() if each not in located.offsets}
+            # No position is found beyond an open transaction, and -N counts from the end, so these must wait first.
+            blocked = [each for each in hidden_ends if located.offsets.get(each, -1) >= self._ends[each]]
+            if (blocked and kind in ("offset", "time")) or (hidden_ends and kind == "shift"):
+                yield from await_transactions(hidden_ends)
+                located = yield from self._locate(unplaced)
+                self._ends = yield from list_stable_ends(partitions)
+                if warning := hidden_records_warning(self._ends, hidden_ends):
+                    yield Incomplete(warning)
+                hidden_ends = {}
+            self._hidden_ends = hidden_ends
+        for warning in located.warnings if self._warns_of_positions else ():
+            yield Notice(warning)
         return located.offsets
 
-    def _find_ends(self, partitions: list[TopicPartition]) -> Operation[dict[TopicPartition, int]]:
-        if not self._is_committed:
-            return (yield from find_positions(dict.fromkeys(partitions, Position("latest"))))
-        ends, warning = yield from find_stable_ends(partitions)
-        if warning:
-            yield Incomplete(warning)
-        return ends
+    def _locate(self, partitions: list[TopicPartition]) -> Operation[Located]:
+        return locate(partitions, self._start, self._wall_time_ms, is_committed=self._is_committed)
 
     # -- the group
 
@@ -194,7 +231,7 @@ class Consumer:
             yield from commit_offsets(self._group_id, self._processed, self._member_id, self._generation)
         except KafkaError as error:
             if error.code in _REJOIN and self._processed != self._committed:
-                yield Incomplete(f"group {self._group_id} has refused a commit, so it will get records again ({error})")
+                yield Notice(f"group {self._group_id} has refused a commit, so it will get records again ({error})")
             raise
         self._committed = dict(self._processed)
 
@@ -262,7 +299,7 @@ def _await_leaders(partitions: Sequence[TopicPartition]) -> Operation[None]:
         topic = (yield FindLeaders([name]))[name]
         leaders = {} if isinstance(topic, KafkaError) else topic.leaders
         if offline := [(name, index) for index in indexes if leaders.get(index, -1) < 0]:
-            yield Incomplete(f"still waiting for a leader of {partition_names(offline)}")
+            yield Notice(f"still waiting for a leader of {partition_names(offline)}")
 
 
 def _unless_id_is_given(joined: Any) -> list[Any]:

@@ -114,7 +114,13 @@ def unobserved(operation: Operation[R]) -> Operation[R]:
 
 
 class Incomplete(NamedTuple):
-    """Asks the driver to warn the user, usually of what the operation's result leaves out. See `completeness.py`."""
+    """Tells the driver what the operation's result leaves out, which fails a command. See `completeness.py`."""
+
+    warning: str
+
+
+class Notice(NamedTuple):
+    """Asks the driver to show a warning, although the result is not known to lack anything."""
 
     warning: str
 

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-from klamm.client.completeness import warn_of_unread
+from klamm.client.completeness import unread_text, warn_of_unread
 from klamm.client.offsets import EARLIEST, list_offsets
-from klamm.client.operation import Backoff, FindLeaders, Incomplete, Offload, Operation
+from klamm.client.operation import Backoff, FindLeaders, Incomplete, Notice, Offload, Operation
 from klamm.client.routing import LEADER_MOVED, NO_RESPONSE, LeaderRequest, is_retried, send_once, send_to_leaders
 from klamm.kproto import errors, records
 from klamm.kproto.batch_header import LOG_APPEND_TIME
@@ -241,7 +241,7 @@ class Reader:
     - `positions` is updated to the offset after the last record that `read` has returned.
     - With `is_committed`, the reader skips aborted records and waits for open transactions.
     - `reset` (EARLIEST or LATEST) applies when a position is out of range. With None, that is an error.
-    - With `warns_of_resets`, such a reset yields `Incomplete`.
+    - With `warns_of_resets`, such a reset yields a `Notice`, or `Incomplete` if it skips records that exist.
     - `step` limits how much one `read` returns.
     """
 
@@ -411,7 +411,8 @@ class Reader:
             for partition, reset in (yield from list_offsets(outside, self._reset)).items():
                 (name, index), missing = partition, self.positions[partition]
                 if self._warns_of_resets:
-                    yield Incomplete(f"{name}-{index} has no offset {missing}, so reading goes on at {reset.offset}")
+                    text = f"{name}-{index} has no offset {missing}, so reading goes on at {reset.offset}"
+                    yield Incomplete(text) if self._reset != EARLIEST and missing < reset.offset else Notice(text)
                 self.positions[partition] = 0
                 self._advance(partition, reset.offset)
         if not self._failures:
@@ -424,7 +425,7 @@ class Reader:
             if self._ends is not None or error.code != errors.LEADER_NOT_AVAILABLE:
                 self._failures = {}  # the error replaces the warning
                 raise error
-            yield from self.warn_of_failures()
+            yield Notice(unread_text("the records", self._failures))
             self._backoff = Backoff()  # without `ends`, wait indefinitely for a leader
 
     def _check_topics(self) -> Operation[None]:

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from klamm.client.completeness import warn_of_offline_coordinators, warn_of_unread
 from klamm.client.groups import SHARE_STATE_TOPIC
-from klamm.client.operation import Backoff, Incomplete, Operation, Send, TopicLeaders, error_of, naming
+from klamm.client.operation import Backoff, Incomplete, Notice, Operation, Send, TopicLeaders, error_of, naming
 from klamm.client.reading import Consumed, open_batch
 from klamm.client.routing import (
     COORDINATOR_MOVED,
@@ -187,7 +187,7 @@ class ShareConsumer:
             error = _advance(session, response)
             failures = [error] if error else [error_of(row) for row in _rows(response) if row.error_code]
             if failures and rows:
-                yield Incomplete(f"an acknowledgement has failed, so records may be delivered again ({failures[0]})")
+                yield Notice(f"an acknowledgement has failed, so records may be delivered again ({failures[0]})")
         session.unsent = {}
         if closes:
             del self._sessions[broker_id]

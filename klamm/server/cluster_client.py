@@ -19,6 +19,7 @@ from klamm.client.operation import (
     FindCoordinator,
     FindLeaders,
     Incomplete,
+    Notice,
     Offload,
     ReadClock,
     Send,
@@ -184,7 +185,7 @@ class ClusterClient:
                 with closing(self.with_own_connections()) as client:
                     client._client_id, client._on_warning = LOOKUP_CLIENT_ID, None
                     return (yield from client.run(operation))
-            case Incomplete(warning):
+            case Incomplete(warning) | Notice(warning):
                 if self._on_warning is not None:
                     self._on_warning(warning)
                 return None

@@ -484,7 +484,7 @@ def test_the_registry_of_another_cluster_gets_a_warning_if_the_target_has_its_ow
 def test_consume_says_once_that_the_registry_lacks_an_id(cluster, options):
     numbers = [(20_000_000 * 99).to_bytes(8)] * 2 + [number.to_bytes(4) * 3 for number in (300, 301)]
     cluster.produce("plain", values=[*numbers, *[id_prefix(777) + b"data"] * 3])
-    (warning,) = warnings_of(f"consume plain -e -r auto {options}").splitlines()
+    (warning,) = warnings_of(f"consume plain -e -r auto --allow incomplete {options}").splitlines()
     assert "offset 5" in warning and "schema id 777" in warning
 
 

@@ -34,7 +34,7 @@ _ELSEWHERE: Final = {
     "With --shared, each line": "`--shared` has [its own requests](packages.md#many-clusters-in-one-process).",
     "Damaged bytes and the segments": "The reference lists [every repair](log-tools.md#klamm-log-repair).",
     "Give clients the proxy's": "See [the proxy's guide](../guides/proxy.md) and [Fault rules](fault-rules.md).",
-    "exit status: 0 done, 1 the cluster refused it, 2 invalid arguments or no broker responds": "",
+    "exit status: 0 done, 1 refused or incomplete, 2 invalid arguments or no broker responds": "",
     "See 'klamm ": "",
 }
 """The beginning of a paragraph in a command's help -> what the page has in its place."""

@@ -12,7 +12,8 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli.commands.consume_notices import Notices, UnknownSchemaIds
+from klamm.cli.allowing import add_allow_argument
+from klamm.cli.commands.consume_notices import Notices, UndecodedParts
 from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_schemas, selection_of
 from klamm.cli.commands.own_registry import OwnRegistry
 from klamm.cli.commands.own_schemas import OwnSchemas
@@ -36,6 +37,7 @@ from klamm.client.blocking import Client
 from klamm.client.consumer import Consumer
 from klamm.client.offsets import Position
 from klamm.client.reading import Consumed
+from klamm.findings import Kind
 from klamm.schemas.exact_json import json_bytes, write_exact
 from klamm.system.plain_text import plain
 
@@ -87,6 +89,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_registry_argument(parser, "decode keys and values")
     add_proto_arguments(parser)
     add_filter_argument(parser)
+    add_allow_argument(parser, Kind.INCOMPLETE)
     start = parser.add_mutually_exclusive_group()
     start.add_argument(
         "-o", "--offset", type=position, metavar="POSITION",
@@ -147,14 +150,15 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
         wall_time_ms=now_ms(),
     )
     source, own = open_schemas(args), OwnSchemas(OwnRegistry(client, args))
-    printer = RecordPrinter(_text(args, source, own), args.max_messages, args.idle)
+    undecoded = UndecodedParts(client)
+    printer = RecordPrinter(_text(args, source, own, undecoded), args.max_messages, args.idle)
     notices = Notices(own, args)
     has_own_filter_source = source is None and args.filter and own.registry.url
     choice = _Choice(args, own.registry.connection if has_own_filter_source else source, notices)
 
     def choose(records: list[Consumed], limit: int | None) -> list[Consumed]:
         if source is None and not args.json and own.begins_decoding(records):
-            printer.text = _text(args, own.registry.connection, own)
+            printer.text = _text(args, own.registry.connection, own, undecoded)
         return choice.choose(records, limit)
 
     try:
@@ -168,6 +172,7 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
     choice.review(is_done=printer.count != args.max_messages or consumer.is_done)
     if args.exit and printer.has_timed_out and not consumer.is_done:
         report(f"stopped before the end, because no record has arrived for {args.idle:g} s")
+        client.is_incomplete = True
     return status
 
 
@@ -209,7 +214,9 @@ class _Choice:
         return chosen
 
 
-def _text(args: argparse.Namespace, source: SchemaSource | None, own: OwnSchemas) -> Callable[[Consumed], bytes]:
+def _text(
+    args: argparse.Namespace, source: SchemaSource | None, own: OwnSchemas, undecoded: UndecodedParts
+) -> Callable[[Consumed], bytes]:
     def for_terminal(data: bytes) -> bytes:
         return plain(data.decode(errors="backslashreplace")).encode()
 
@@ -235,14 +242,12 @@ def _text(args: argparse.Namespace, source: SchemaSource | None, own: OwnSchemas
     from klamm.runtime.steps import run_to_completion
     from klamm.schemas.record_values import decode, decode_record, dump_line
 
-    unknown_ids = UnknownSchemaIds(has_registry=source.schemas.has_registry)
-
     def as_line(one: Consumed) -> bytes:
         (topic, partition), (offset, timestamp, key, value, headers, _), _ = one
         schemas = source.schemas
         decoded = run_to_completion(decode_record(schemas, topic, partition, offset, timestamp, key, value, headers))
-        if decoded.value_schema is None and decoded.error is None:
-            unknown_ids.check(one)
+        if decoded.value_schema is None:
+            undecoded.check(schemas, one, "value", decoded.error)
         return shown(run_to_completion(dump_line(schemas, decoded))) + b"\n"
 
     def as_text(one: Consumed) -> bytes:
@@ -250,10 +255,8 @@ def _text(args: argparse.Namespace, source: SchemaSource | None, own: OwnSchemas
         for part in {_DECODED[field] for field in parts if field in _DECODED}:
             data, headers = getattr(one.record, part), one.record.headers
             content, schema, error = run_to_completion(decode(source.schemas, one.topic, part, data, headers))
-            if error is not None:
-                report(f"{one.topic}-{one.partition_index}, offset {one.record.offset}: {error}")
-            elif schema is None and part == "value":
-                unknown_ids.check(one)
+            if schema is None:
+                undecoded.check(source.schemas, one, part, error)
             texts[part] = json_bytes(write_exact(content)) if schema else content
         return formatted(one._replace(record=one.record._replace(**texts)))
 

@@ -7,14 +7,18 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from klamm.cli.commands.own_schemas import OwnSchemas
 from klamm.cli.commands.parts import registry_url
 from klamm.cli.connecting import report
 from klamm.cli.progress import file_size, progress_bar
+from klamm.client.blocking import Client
 from klamm.client.reading import Consumed
 from klamm.schemas.record_json import apparent_schema_id
+
+if TYPE_CHECKING:
+    from klamm.schemas.lookup import Schemas
 
 _SCHEMA_CHECKS: Final = 1000
 """How many records are examined for a schema id."""
@@ -93,26 +97,31 @@ class Notices:
         self._bar.close()
 
 
-class UnknownSchemaIds:
-    """Warns once for each topic if its values have a schema id that the registry lacks.
+class UndecodedParts:
+    """Names the keys and values that are printed raw although they have a schema, and marks the result as incomplete."""
 
-    Binary numbers can begin like an id too. So longs do not count, and two values in a row must have the same id.
-    """
-
-    def __init__(self, *, has_registry: bool) -> None:
-        self._has_registry = has_registry
+    def __init__(self, client: Client) -> None:
+        self._client = client
         self._last_ids: dict[str, int | None] = {}
         self._warned_topics: set[str] = set()
 
-    def check(self, undecoded: Consumed) -> None:
-        (topic, index), record, _ = undecoded
-        if not self._has_registry or topic in self._warned_topics or record.value is None:
-            return
-        schema_id = None if len(record.value) == _LONG_BYTES else apparent_schema_id(record.value)
-        if schema_id is not None and self._last_ids.get(topic) == schema_id:
-            self._warned_topics.add(topic)
-            report(
-                f"values such as {topic}-{index}, offset {record.offset} begin with what looks like schema id "
-                f"{schema_id}, which the registry lacks"
-            )
-        self._last_ids[topic] = schema_id
+    def check(self, schemas: Schemas, one: Consumed, part: str, error: str | None) -> None:
+        """Judge a key or value that was not decoded. `error` says why, if a schema was tried."""
+        (topic, index), record, _ = one
+        # Binary data can begin like a schema id by chance: the long 20,000,000, or a windowed key of Kafka Streams.
+        may_be_chance = part == "key" or len(record.value or b"") == _LONG_BYTES
+        if error is not None:
+            report(f"{topic}-{index}, offset {record.offset}: {error}")
+            if part in schemas.plain_forms or not may_be_chance:
+                self._client.is_incomplete = True
+        elif part == "value" and record.value is not None and schemas.has_registry and topic not in self._warned_topics:
+            # An id that the registry lacks is weaker evidence, so two values in a row must have it.
+            schema_id = None if may_be_chance else apparent_schema_id(record.value)
+            if schema_id is not None and self._last_ids.get(topic) == schema_id:
+                self._warned_topics.add(topic)
+                self._client.is_incomplete = True
+                report(
+                    f"values such as {topic}-{index}, offset {record.offset} begin with what looks like schema id "
+                    f"{schema_id}, which the registry lacks"
+                )
+            self._last_ids[topic] = schema_id

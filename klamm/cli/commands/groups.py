@@ -6,6 +6,7 @@ import argparse
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from klamm.cli.allowing import add_allow_argument
 from klamm.cli.commands.parts import (
     DRY_RUN,
     POSITIONS,
@@ -26,6 +27,7 @@ from klamm.client import groups
 from klamm.client.blocking import Client
 from klamm.client.operation import unobserved
 from klamm.client.routing import partitions_of
+from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -57,6 +59,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="a topic, or some of its partitions; can be repeated (default: where the group has offsets)",
     )  # fmt: skip
     seek.add_argument("--dry-run", action="store_true", help="only show the new offsets")
+    for reading in listing, describe, seek:
+        add_allow_argument(reading, Kind.INCOMPLETE)
     forget = add("delete-offsets offset-delete", _delete_offsets, "delete the offsets of a group in topics")
     forget.add_argument("group", metavar="GROUP", help="id of a group")
     forget.add_argument("-t", "--topic", action="append", required=True, help="a topic; can be repeated")

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 Row = dict[str, Any]
 
-EXIT_STATUS: Final = "exit status: 0 done, 1 the cluster refused it, 2 invalid arguments or no broker responds"
+EXIT_STATUS: Final = "exit status: 0 done, 1 refused or incomplete, 2 invalid arguments or no broker responds"
 POSITIONS: Final = (
     "start, end, an offset, a time (2026-12-24T18:00Z, or @ and ms since 1970), or an age (30s, 1h30m, 7d)"
 )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from klamm.cli.allowing import add_allow_argument
 from klamm.cli.commands.parts import (
     DRY_RUN,
     POSITIONS,
@@ -27,6 +28,7 @@ from klamm.client.configs import TOPIC, alter_configs
 from klamm.client.offsets import log_ranges
 from klamm.client.positions import locate_in_log
 from klamm.client.routing import find_topic, partitions_of
+from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.system.humanize import counted
@@ -58,6 +60,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     describe = add("describe", _describe, "show settings, and the replicas and offsets of each partition")
     describe.add_argument("topics", metavar="TOPIC", nargs="*", help="name of a topic (default: all)")
     describe.add_argument("--no-offsets", action="store_true", help="omit each partition's start and end offset")
+    add_allow_argument(describe, Kind.INCOMPLETE)
     alter = add("alter-config", _alter_config, "change settings of topics")
     for sub, names in ((create, ("-c", "--config")), (alter, ("-s", "--set"))):
         sub.add_argument(

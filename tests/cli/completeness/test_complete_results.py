@@ -1,4 +1,4 @@
-"""A result is the same as on a healthy cluster, or comes with a warning or an error within the timeout."""
+"""A result is the same as on a healthy cluster, or the command says why not and fails, within the timeout."""
 
 import argparse
 import inspect
@@ -15,6 +15,7 @@ from tests.cli.completeness.troubles import (
     CRASH,
     FALSE_WARNING,
     LATE,
+    ONLY_WARNS,
     SAME,
     SAYS_SO,
     SILENT,
@@ -76,7 +77,8 @@ def test_results_after_a_failure(shop, trouble, is_admin):
 @pytest.mark.parametrize(
     ("result", "expected"),
     [
-        (Result("a", "orders-1 has no leader"), SAYS_SO),
+        (Result("a", "orders-1 has no leader\nstatus 1"), SAYS_SO),
+        (Result("a", "orders-1 has no leader"), ONLY_WARNS),
         (Result("a", "something else"), SILENT),
         (Result("a\nb", "something else"), FALSE_WARNING),
         (Result("a", "orders-1 has no leader\nstatus 500"), CRASH),
@@ -92,8 +94,10 @@ def check_that_each_gap_is_named_once_and_only_where_it_matters(shop):
     """Check some exact warnings after broker 3 has taken partitions of orders offline."""
     assert shop.command("groups describe workers", "admin").complaint == (
         "klamm: the offsets of group workers in orders-1, orders-2 cannot be read "
-        "(LEADER_NOT_AVAILABLE: orders-1 has no leader)"
+        "(LEADER_NOT_AVAILABLE: orders-1 has no leader)\n"
+        "klamm: the result is incomplete. To go on anyway: --allow incomplete\nstatus 1"
     )
+    assert "status" not in shop.command("groups describe workers --allow incomplete", "admin").complaint
     describe = "kafka-configs --describe --entity-type brokers --entity-name"
     assert shop.command(f"{describe} 77", "admin").complaint == ""
     assert shop.command(f"{describe} 3", "admin").complaint == "klamm: broker 3 is down, and left out"

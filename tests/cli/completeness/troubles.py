@@ -31,8 +31,9 @@ from tests.cli.completeness.readings import GROUPS
 
 TIMEOUT_S = 10
 SAME, SAYS_SO, SILENT, LATE = "same", "says so", "different, and does not say why", "late"
+ONLY_WARNS = "says what is missing, but has status 0"
 CRASH, FALSE_WARNING = "crashes", "warns although nothing is missing, or of something else"
-MAY_NOT_CHECK = re.compile(r"klamm: groups may be missing, because broker \d is down, and this user may not check .*")
+MAY_NOT_CHECK = re.compile(r"klamm: .* may be missing, because broker \d is down, and this user may not check .*")
 """An ordinary user cannot find out whether a broker had the only replica of a coordinator's partition."""
 _CRASH = re.compile(r"Traceback|status 500")
 _TIMED_OUT = "no response .*in time|does not respond|cannot be read"
@@ -105,7 +106,11 @@ class Result(NamedTuple):
 
 
 def verdict(reading, expected, result, cause):
-    """Compare a result with the healthy cluster's. Only a complaint that matches `cause` excuses a difference."""
+    """Compare a result with the healthy cluster's. Only a failure whose text matches `cause` excuses a difference.
+
+    A warning is enough for Kafka's tools, which keep Kafka's statuses, for the console, whose pages show it, and for a
+    user who may not check whether anything is missing.
+    """
     if _CRASH.search(result.complaint):
         return CRASH
     if result.silent_s > TIMEOUT_S * 1.25 or (result.silent_s >= TIMEOUT_S and not result.complaint):
@@ -114,9 +119,12 @@ def verdict(reading, expected, result, cause):
         return LATE  # before a route fails, it retries once, because another broker may have taken over
     known_lines = expected.complaint.splitlines()
     news = "\n".join(line for line in result.complaint.splitlines() if line not in known_lines)
+    is_different = reading.stable_lines(result.output) != reading.stable_lines(expected.output)
     if re.search(cause, news):
-        return SAYS_SO
-    if reading.stable_lines(result.output) != reading.stable_lines(expected.output):
+        may_only_warn = reading.is_route or reading.line.startswith("kafka-") or MAY_NOT_CHECK.search(news)
+        has_failed = re.search(r"(?m)^status \d+$", result.complaint)
+        return SAYS_SO if has_failed or may_only_warn or not is_different else ONLY_WARNS
+    if is_different:
         return SILENT
     if not news:
         return SAME
