@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
+import math
 import operator
 import re
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 from decimal import Decimal
-from itertools import chain, islice
+from itertools import chain, islice, product
 from typing import Any, Final, TypeVar
 
 from klamm.client.positions import parse_time
 from klamm.kproto.record_search import WORDS_MAX
 from klamm.record_tools.deserializers import KEY, VALUE, ShownRecord, Undecoded, unescaped_json
 from klamm.record_tools.field_paths import MISSING, route_of, value_at
-from klamm.record_tools.filter_mistakes import doubts_about, refuse_mistakes
+from klamm.record_tools.filter_mistakes import doubts_about, evident_mistakes, refuse_mistakes
 from klamm.record_tools.filter_syntax import IS_NOT_NULL, IS_NULL, Term, alternatives_of, is_number, read_terms
 from klamm.record_tools.filter_syntax import FilterError as FilterError
-from klamm.record_tools.term_facts import FilterFacts, TermFacts
+from klamm.record_tools.term_facts import FilterFacts, TermFacts, WordFacts
 from klamm.schemas.exact_json import Quantity, decimal_of, write_exact
 from klamm.system.iso_times import parse_iso_time
 from klamm.tuples import NamedTuple
@@ -30,6 +31,7 @@ _ORDERS: Final[dict[str, Callable[[Any, Any], bool]]] = {
 }
 _STEPS_MAX: Final = 100
 _DOUBTS_MAX: Final = 10
+_COMBINATIONS_MAX: Final = 100_000
 _WORD_BYTES_MAX: Final = 64
 """This limits the time of `find_candidates`, which may try each word at each byte."""
 _BACKSLASH: Final = ord("\\")
@@ -55,6 +57,8 @@ class RecordFilter(NamedTuple):
     """Lower-case ASCII words, of which every match shows at least one. It is empty if the filter has no such words."""
     doubts: list[str]
     """The warnings that follow from the filter's text alone."""
+    mistakes: list[str]
+    """The warnings of that kind that leave no doubt."""
     facts: FilterFacts
     parts_with_fields: frozenset[str]
     """The parts, of key and value, in which a term looks for a field."""
@@ -69,19 +73,29 @@ class RecordFilter(NamedTuple):
         return not self.facts.has_registry and undecoded.part in self.parts_unlike_longs
 
 
-def parse_filter(text: str) -> RecordFilter | None:
-    """Compile a filter. Returns None for an empty filter; raises FilterError for an invalid one."""
-    terms = read_terms(text)
-    if not terms:
+def parse_filter(*texts: str) -> RecordFilter | None:
+    """Compile filters that must all match. Returns None if all are empty; raises FilterError for an invalid one."""
+    filters: list[list[list[Term]]] = []
+    doubts: list[str] = []
+    mistakes: list[str] = []
+    for terms in filter(None, map(read_terms, texts)):
+        refuse_mistakes(terms)
+        filters.append(alternatives_of(terms))
+        doubts += dict.fromkeys(islice(doubts_about(terms, filters[-1]), _DOUBTS_MAX))
+        mistakes += dict.fromkeys(islice(evident_mistakes(filters[-1]), _DOUBTS_MAX))
+    if not filters:
         return None
-    refuse_mistakes(terms)
-    alternatives = alternatives_of(terms)
+    if math.prod(map(len, filters)) > _COMBINATIONS_MAX:
+        raise FilterError(f"the filters' alternatives have more than {_COMBINATIONS_MAX:,} combinations")
+    alternatives = [list(chain.from_iterable(each)) for each in product(*filters)]  # (A or B) and C is A C or B C
+    terms = [term for each in filters for alternative in each for term in alternative]
     facts = FilterFacts()
     test = _any(list(_compiled_alternatives(alternatives, facts)))
-    doubts = list(dict.fromkeys(islice(doubts_about(terms, alternatives), _DOUBTS_MAX)))
+    words = (WordFacts.of(term, _anywhere(term.text)) for term in terms[:_OBSERVED_TERMS_MAX])
+    facts.words = [each for each in words if each is not None]
     with_fields = frozenset(_name_of(term) for term in terms if term.field != _name_of(term))
-    unlike_longs = frozenset(part for term in chain.from_iterable(alternatives) for part in _parts_unlike_long(term))
-    return RecordFilter(test, _required_words(alternatives), doubts, facts, with_fields, unlike_longs)
+    unlike_longs = frozenset(part for term in terms for part in _parts_unlike_long(term))
+    return RecordFilter(test, _required_words(alternatives), doubts, mistakes, facts, with_fields, unlike_longs)
 
 
 def _name_of(term: Term) -> str:

@@ -113,10 +113,6 @@ def doubts_about(terms: list[Term], alternatives: list[list[Term]]) -> Iterator[
         if (is_field or is_part) and (test := re.match(r"(?i)(not )?null(?!\S)", ending)):
             yield _doubt(term.text, f"To test it for null, write {_null_test(term.text[:50], is_null=not test[1])}")
     for term in chain.from_iterable(alternatives):
-        if term.field == "timestamp" and re.fullmatch("1[0-9]{9}", term.text):
-            yield f"`{term.source[:50]}` compares milliseconds since 1970. Seconds need three more zeros"
-        if term.field == "timestamp" and re.fullmatch(r"20\d\d[01]\d[0-3]\d", term.text):
-            yield f"`{term.source[:50]}` compares milliseconds since 1970. Write a date as 2026-12-24"
         if term.op in ORDERS and not term.is_quoted and _UNORDERED_TEXT.fullmatch(term.text):
             yield (
                 f"`{term.source[:50]}` compares letter by letter, so that 9 is above 10. Only plain numbers and times "
@@ -124,13 +120,22 @@ def doubts_about(terms: list[Term], alternatives: list[list[Term]]) -> Iterator[
             )
         if not term.is_quoted and (advice := _advice_for_text(term)):
             yield _doubt(term.text, advice)
+    for first, *rest in _parenthesized(terms):
+        if first.field or any(each.is_keyword(*AND) for each in rest):  # `value:(timed out)`, `(rock and roll)`
+            yield _doubt(" ".join([first.text, *(each.source for each in rest)]), "Parentheses do not group terms")
+
+
+def evident_mistakes(alternatives: list[list[Term]]) -> Iterator[str]:
+    """Yield a warning for each valid part that nobody can mean, whatever the records are."""
+    for term in chain.from_iterable(alternatives):
+        if term.field == "timestamp" and re.fullmatch("1[0-9]{9}", term.text):
+            yield f"`{term.source[:50]}` compares milliseconds since 1970. Seconds need three more zeros"
+        if term.field == "timestamp" and re.fullmatch(r"20\d\d[01]\d[0-3]\d", term.text):
+            yield f"`{term.source[:50]}` compares milliseconds since 1970. Write a date as 2026-12-24"
     exclusions = [terms[0] for terms in alternatives if len(terms) == 1 and terms[0].op == "!="]
     for one, other in pairwise(each for each in exclusions if not each.is_negated):
         if one.field == other.field and one.text != other.text:
             yield f"`{one.source[:50]} or {other.source[:50]}` is always true. To exclude both values, leave out `or`"
-    for first, *rest in _parenthesized(terms):
-        if first.field or any(each.is_keyword(*AND) for each in rest):  # `value:(timed out)`, `(rock and roll)`
-            yield _doubt(" ".join([first.text, *(each.source for each in rest)]), "Parentheses do not group terms")
 
 
 def _null_test(field: str, *, is_null: bool) -> str:

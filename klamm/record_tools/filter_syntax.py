@@ -132,7 +132,7 @@ def has_value_form(field: str, *, is_negated: bool = False) -> str:
     """Write the filter for "the field exists and is not null", or for its opposite."""
     if re.fullmatch(DOTTED_FIELD, field):
         return f"{field} {IS_NULL if is_negated else IS_NOT_NULL}"
-    return f'{field}=null or -{field}:""' if is_negated else f'{field}:"" {field}!=null'
+    return f"{'-' if is_negated else ''}{field}!=null"
 
 
 def _with_next_words(terms: list[Term], index: int) -> Term:
@@ -180,6 +180,8 @@ def _read_term(text: str, start: int) -> Term:
         raise FilterError(f"the filter has a syntax error at: {text[start:].strip()[:50]}")
     is_quoted = found["word"] is None
     wanted = _unescaped(found[0][1:-1]) if is_quoted else found[0]
+    if (op, found[0]) == ("!=", "null") and not re.fullmatch(FIELD_NAME, field):  # as in SQL and jq, it needs a value
+        op, wanted = IS_NOT_NULL, ""
     return Term(text[start : found.end()], bool(negation), field, "=" if op == "==" else op, wanted, is_quoted)
 
 

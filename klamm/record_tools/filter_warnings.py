@@ -44,6 +44,8 @@ class Doubt(NamedTuple):
 
     subject: str
     text: str
+    is_evident: bool = False
+    """Whether the records show what was meant, so that nothing may be copied or committed by this filter."""
 
 
 def judge(facts: FilterFacts, stage: Stage, warned: Container[str] = ()) -> list[Doubt]:
@@ -59,13 +61,22 @@ def judge(facts: FilterFacts, stage: Stage, warned: Container[str] = ()) -> list
     for each in facts.terms:
         subject = f"absent {each.term.field}"
         if subject not in warned and (text := _about_absence(each, stage)):
-            doubts.append(Doubt(subject, text))
+            # Without a cause, the field may be optional, and missing only in these records.
+            doubts.append(Doubt(subject, text, is_evident=not each.is_field_known and bool(_cause(each))))
         if stage is not Stage.READING:  # these can wait for complete counts
             doubts += _about_contents(each, facts.records, stage)
     first_of_subject: dict[str, Doubt] = {}
     for doubt in doubts:
         first_of_subject.setdefault(doubt.subject, doubt)
     return [doubt for subject, doubt in first_of_subject.items() if subject not in warned]
+
+
+def judge_words(facts: FilterFacts) -> Iterator[Doubt]:
+    """Yield a mistake for each text, such as `status=done`, that no record contains, and that names a field."""
+    for word in facts.words:
+        if word.comparison and not word.has_been_found:
+            text = f"no record has the text `{_short(word.term.text)}`. For the field, write {_short(word.comparison)}"
+            yield Doubt(f"word {word.term.source}", text, is_evident=True)
 
 
 def _about_absence(facts: TermFacts, stage: Stage) -> str:
@@ -133,6 +144,7 @@ def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterat
             f"misfit {term.field}",
             f"{source} could not compare {_share(facts.misfits, facts)}, in which {_short(term.field)} is "
             f"{_described(facts.first_misfit)}{advice}",
+            is_evident=facts.misfits == facts.present == record_count,
         )
     if whole_text := facts.whole_text or (_unmet_text(facts, record_count) if stage is Stage.DONE else ""):
         comparison = f"{'-' if term.is_negated else ''}{_short(term.field)}{term.op}{quoted(_short(whole_text))}"
@@ -140,6 +152,7 @@ def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterat
             f"next words {term.source}",
             f"the value of {source} ends at the space, so `{_short(term.next_words[0])}` is searched for anywhere. "
             f"Write '{comparison}' with both kinds of quotes in a shell, or put `and` before a search",
+            is_evident=bool(facts.whole_text),
         )
     elif (meant := _meant_value(facts, record_count)) is not None:
         shown = quoted(_short(meant)) if isinstance(meant, str) else repr(meant).lower()
@@ -147,6 +160,7 @@ def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterat
             f"value {term.source}",
             f"{source} was {_truth(facts)} for all {_records(facts.present)} with {_short(term.field)}, "
             f"which has values such as {shown}. It compares exactly, with one value",
+            is_evident=True,
         )
     for word in facts.or_words_elsewhere:
         if word in facts.or_words_in_field or (is_number(word) and is_number(term.text)):
@@ -154,6 +168,7 @@ def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterat
                 f"or {term.source}",
                 f"`or {_short(word)}` searches the whole record, and has matched one with another "
                 f"{_short(term.field)}. Write `or {_short(term.field)}={_short(word)}`, or quote it for a search",
+                is_evident=True,
             )
 
 

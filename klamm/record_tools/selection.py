@@ -6,10 +6,11 @@ from itertools import groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
+from klamm.findings import Finding, Kind
 from klamm.kproto.record_search import find_candidates
 from klamm.record_tools.deserializers import ALL_AUTO, Decoders, ShownRecord
 from klamm.record_tools.field_paths import MISSING
-from klamm.record_tools.filter_warnings import Stage, judge
+from klamm.record_tools.filter_warnings import Doubt, Stage, judge, judge_words
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -49,10 +50,11 @@ class Selection:
         self._on_warning = on_warning
         self._warned_subjects: set[str] = set()
         self._surveys_left = _SURVEYED_RECORDS
+        self._word_surveys_left = _SURVEYED_RECORDS
         if record_filter is not None:
             record_filter.facts.has_registry = decoders.schemas.has_registry
             record_filter.facts.has_proto_file = bool(decoders.schemas.plain_forms)
-            for text in record_filter.doubts:
+            for text in (*record_filter.mistakes, *record_filter.doubts):
                 self._warn(text)
 
     @property
@@ -67,6 +69,17 @@ class Selection:
     def review(self, *, is_done: bool) -> None:
         """Give the warnings that are due now that the reader is done, or else has reached a limit or is waiting."""
         self._judge(Stage.DONE if is_done else Stage.PAUSED)
+
+    def verdict(self, *, is_done: bool) -> tuple[list[Finding], list[str]]:
+        """Return the filter's evident mistakes, and its other warnings, by all records so far."""
+        if self._filter is None:
+            return [], []
+        doubts = [Doubt(text, text, is_evident=True) for text in self._filter.mistakes]
+        doubts += [Doubt(text, text) for text in self._filter.doubts]
+        doubts += judge(self._filter.facts, Stage.DONE if is_done else Stage.PAUSED)
+        doubts += judge_words(self._filter.facts)
+        mistakes = [Finding(Kind.FILTER, each.text) for each in doubts if each.is_evident]
+        return mistakes, [each.text for each in doubts if not each.is_evident]
 
     def _judge(self, stage: Stage) -> None:
         if self._filter is None:
@@ -116,6 +129,8 @@ class Selection:
                     tested_count = index + 1
                     break
         facts.records += tested_count
+        if facts.words:
+            yield from self._survey_words(facts, partition, records)
         if facts.terms or facts.first_undecoded:
             yield from self._survey(facts, partition, records, has_tested_all=tested_count == len(records))
             self._judge(Stage.READING)
@@ -142,6 +157,20 @@ class Selection:
             for term in unfound:
                 if not term.exists_elsewhere:
                     term.exists_elsewhere = (yield from shown.evaluate(term.find)) is not MISSING
+
+    def _survey_words(self, facts: FilterFacts, partition: TopicPartition, records: list[Record]) -> Work[None]:
+        """Find out whether a text such as `status=done` occurs in the records, or names one of their fields."""
+        for record in records:
+            # Once a word seems to be mistaken, every record counts, because a single one can prove it right.
+            unfound = [
+                each for each in facts.words if not each.has_been_found and (each.comparison or self._word_surveys_left)
+            ]
+            if not unfound:
+                return
+            self._word_surveys_left = max(self._word_surveys_left - 1, 0)
+            shown = ShownRecord(*partition, record, self.decoders)
+            for each in unfound:
+                yield from shown.evaluate(each.observe)
 
     def _candidates(self, topic: str, records: list[Record], words: tuple[bytes, ...]) -> Sequence[int]:
         """Return the indexes of the records that need the test. The others are plain text without any of `words`."""

@@ -5,10 +5,11 @@ A term only sees the records that reach it: in `key=a value.id=7`, the second te
 
 from __future__ import annotations
 
+import re
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.record_tools.field_paths import MISSING, dead_end
+from klamm.record_tools.field_paths import MISSING, dead_end, route_of, value_at
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -24,6 +25,7 @@ _NAMES_MAX: Final = 200
 """How many names are kept as candidates for a misspelt one. An object with more is a map."""
 _TEXT_MAX: Final = 200
 """A longer text is not a name or a value that someone has typed."""
+_LIKE_COMPARISON: Final = re.compile(r"\$?\.?([A-Za-z_][\w.\[\]-]{0,200}+)((?:[=<>:]|!=).*)")
 
 
 class TermFacts:
@@ -176,11 +178,38 @@ class TermFacts:
                 self.whole_text = joined
 
 
+class WordFacts:
+    """A search for a text that looks like a comparison, such as `status=done`, as the lines of a log have."""
+
+    def __init__(self, term: Term, name: str, rest: str, is_found: Callable[[ShownRecord], bool]) -> None:
+        self.term, self._name, self._rest, self._is_found = term, name, rest, is_found
+        self.has_been_found = False
+        self.comparison = ""
+        """What the term would be for a field of that name, such as `value.status=done`, if a record had one."""
+
+    @classmethod
+    def of(cls, term: Term, is_found: Callable[[ShownRecord], bool]) -> WordFacts | None:
+        parts = _LIKE_COMPARISON.fullmatch(term.text) if term.is_word else None
+        return None if parts is None else cls(term, parts[1], parts[2], is_found)
+
+    def observe(self, record: ShownRecord) -> bool:
+        """Study a record, and return whether any has had the text."""
+        self.has_been_found = self.has_been_found or self._is_found(record)
+        if not self.comparison:
+            route = route_of(self._name)
+            parts = [part for part in ("value", "key") if value_at(record.tree(part), route) is not MISSING]
+            parts += ["headers" for name, _ in record.record.headers if name == self._name]
+            if parts:
+                self.comparison = f"{'-' if self.term.is_negated else ''}{parts[0]}.{self._name}{self._rest}"
+        return self.has_been_found
+
+
 class FilterFacts:
     """The facts of one filter. `terms` has its first comparisons; a generated filter may have many more."""
 
     def __init__(self) -> None:
         self.terms: list[TermFacts] = []
+        self.words: list[WordFacts] = []
         self.records = 0
         """The number of records that the filter was applied to."""
         self.first_undecoded = ""

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 import pytest
 
 from klamm.client.reading import Consumed
+from klamm.findings import Kind
 from klamm.http.message import Response
 from klamm.kproto.records import Record
 from klamm.record_tools.deserializers import Decoders
@@ -75,8 +76,8 @@ def warnings_of(text, records, **options):
         ("key.id=7", "No key was a JSON object"),
         ("value.items.sku=A-1", "value.items[0].sku"),
         ("value.payload.inner=1", "value.payload is a string with JSON"),
-        ("value.error!=null", "true where value.error is missing, in 57 of 60 records"),
-        ("value.error!=null", "`value.error is not null`"),
+        ("-value.error=null", "true where value.error is missing, in 57 of 60 records"),
+        ("-value.error=null", "`value.error is not null`"),
         ("value.error=null", "in 57 of 60 records. To match them too, write `value.error is null`"),
         ("value.total>10", 'could not compare 1 of 60 records, in which value.total is a text, such as "n/a"'),
         ("value.id<2020-01-01", "could not compare 60 of 60 records, in which value.id is a number"),
@@ -102,7 +103,7 @@ def warnings_of(text, records, **options):
         ("value.name>2024-1-1", "letter by letter"),
         ("value.name>90s", "letter by letter"),
         ("timestamp>20261224", "2026-12-24"),
-        ("value.@id is not null", 'value.@id:"" value.@id!=null'),
+        ("value.@id is not null", "write value.@id!=null"),
     ],
 )  # fmt: skip
 def test_a_doubtful_term_gets_one_warning_with_its_facts(text, said):
@@ -123,8 +124,37 @@ def test_a_doubtful_term_gets_one_warning_with_its_facts(text, said):
     ],
 )  # fmt: skip
 def test_an_ordinary_filter_gets_no_warning(text):
-    without_fields = [] if "!=null" in text else [None, b"[INFO] started"]
-    assert warnings_of(text, records_of([*ORDERS, *without_fields])) == []
+    assert warnings_of(text, records_of([*ORDERS, None, b"[INFO] started"])) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "is_mistake"),
+    [
+        *((text, True) for text in [
+            "value.stauts!=done", "value.eror!=null", "key.id=7", "value.items.sku=A-1", "value.items=A-1",
+            "value.name=Ann Lee", "value.id=7 or 8", "value.status!=Done", "value.status!=done or value.status!=failed",
+            "timestamp>20261224", "-status=done", "status=failed", "customer.line1:x", "trace-id=c", "ann id>5",
+        ]),
+        *((text, False) for text in [
+            "value.retried!=true", "value.error=null", "value.total>10", "value.name!=Zed Fox", "value.name>90s",
+            "level=warn", '"status=failed"', "error=late", "-error=late", "value.status=sent",
+        ]),
+    ],
+)  # fmt: skip
+def test_a_filter_is_mistaken_only_if_correct_use_cannot_look_the_same(text, is_mistake):
+    records = records_of(ORDERS, b"a b", (("trace-id", b"d"),))
+    if "late" in text:  # one record, far behind the first, shows that this text is meant
+        records += records_of([*ORDERS * 20, {"id": 1, "log": "error=late"}])
+    mistakes, _ = search(text, records)[1].verdict(is_done=True)
+    assert {each.kind for each in mistakes} == ({Kind.FILTER} if is_mistake else set())
+
+
+def test_unequal_to_null_needs_the_field():
+    records = records_of([{"e": 1}, {"e": None}, {}, None])
+    assert search("value.e!=null", records)[0] == [0]
+    assert search("-value.e!=null", records)[0] == [1, 2, 3]
+    assert search("headers.e!=null", records)[0] == []
+    assert search("value!=null", records)[0] == [0, 1, 2]
 
 
 @pytest.mark.parametrize(
@@ -163,7 +193,7 @@ def test_records_that_are_not_valid_json_are_counted():
 
 def test_a_record_counts_once_although_its_test_waits_for_a_schema():
     records = records_of([{"a": 1}, {}], key=b"\0\0\0\0\1\x06Ann")
-    (warning,) = warnings_of("value.a!=null key.name=Ann", records, registry=registry())
+    (warning,) = warnings_of("-value.a=null key.name=Ann", records, registry=registry())
     assert "in 1 of 2 records" in warning
 
 
@@ -174,7 +204,7 @@ def test_a_record_counts_once_although_its_test_waits_for_a_schema():
         ("value.nope!=1", 1000, None, True),
         ("value.nope!=1 value.status=failed", 1000, None, False),
         ("value.nope=1", 1000, None, False),
-        ("value.nope!=null", 1000, None, True),
+        ("-value.nope=null", 1000, None, True),
         ("value.nope!=1", 99, False, False),
         ("value.nope!=1", 100, False, True),
         ("value.nope=1", 100, False, False),
