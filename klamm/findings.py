@@ -32,7 +32,7 @@ class Kind(Enum):
 
     # Reading records
     FILTER = _STOPS, "A filter is evidently mistaken, and the command would write or commit by it."
-    LOSSY_OUTPUT = _STOPS, "The output format would change a record, such as a value with a line break."
+    LOSSY_OUTPUT = _WARNS, "Plain lines hide a tombstone or split a value, which harms only some of their readers."
     INCOMPLETE = _STOPS, "A result lacks a part. It is still printed."
 
     # Starting a broker

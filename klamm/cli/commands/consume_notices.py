@@ -15,6 +15,7 @@ from klamm.cli.connecting import report
 from klamm.cli.progress import file_size, progress_bar
 from klamm.client.blocking import Client
 from klamm.client.reading import Consumed
+from klamm.findings import Finding, Kind
 from klamm.schemas.record_json import apparent_schema_id
 
 if TYPE_CHECKING:
@@ -41,13 +42,17 @@ class Notices:
         self._empty_since_s: float | None = None
         self._may_say_waiting = sys.stderr.isatty() and not args.exit
         is_one_value_per_line = not (args.json or args.format or registry_url(args) or args.value_proto)
-        self._checks_line_breaks = is_one_value_per_line and not sys.stdout.isatty()  # a terminal gets them escaped
+        is_checked = not sys.stdout.isatty() and Kind.LOSSY_OUTPUT not in args.allow.kinds  # a terminal has no parser
+        self._checks_line_breaks = is_checked and is_one_value_per_line
+        self._checks_tombstones = is_checked and bool(args.key_separator)
 
     def on_poll(self, records: list[Consumed], printed: list[Consumed]) -> None:
         """Update the terminal, before a poll's records are printed."""
         self._check_schemas(records)
         if self._checks_line_breaks and not self._own.is_decoding:
             self._check_line_breaks(printed)
+        if self._checks_tombstones:
+            self._check_tombstones(printed)
         read_count = len(records)
         self._read_count += read_count
         is_waiting = self._empty_since_s is not None and time.monotonic() - self._empty_since_s >= _WAITING_S
@@ -77,12 +82,21 @@ class Notices:
     def _check_line_breaks(self, records: list[Consumed]) -> None:
         for each in records:
             if _LINE_BREAK in (each.record.value or b""):
-                (topic, index), record, _ = each
                 self._checks_line_breaks = False
-                report(
-                    f"{topic}-{index}, offset {record.offset} has a line break: for one line per record, pass --json"
-                )
+                self._warn_of_loss(each, "has a line break: for one line per record, pass --json")
                 return
+
+    def _check_tombstones(self, records: list[Consumed]) -> None:
+        for each in records:
+            if each.record.value is None:
+                self._checks_tombstones = False
+                self._warn_of_loss(each, "is a tombstone, which looks like an empty value: to keep it, pass --json")
+                return
+
+    def _warn_of_loss(self, one: Consumed, text: str) -> None:
+        finding = Finding(Kind.LOSSY_OUTPUT, f"{one.topic}-{one.partition_index}, offset {one.record.offset} {text}")
+        for each in self._args.allow.enforce([finding]):
+            report(self._args.allow.with_way_out(each))
 
     def _show_progress(self, count: int) -> None:
         if self._advance is None and sys.stderr.isatty():
@@ -98,7 +112,7 @@ class Notices:
 
 
 class UndecodedParts:
-    """Names the keys and values that are printed raw although they have a schema, and marks the result as incomplete."""
+    """Names the keys and values that are printed raw in spite of a schema, and marks the result as incomplete."""
 
     def __init__(self, client: Client) -> None:
         self._client = client
