@@ -8,9 +8,11 @@ from itertools import groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, TypedDict
 
+from klamm.client.group_starts import find_group_starts
+from klamm.client.groups import commit_offsets
 from klamm.client.key_placement import AUTO, SAME, find_placement
 from klamm.client.offsets import Position, find_positions
-from klamm.client.open_transactions import hidden_records_warning
+from klamm.client.open_transactions import await_transactions, hidden_records_warning, list_stable_ends
 from klamm.client.operation import unobserved
 from klamm.client.partitioners import JAVA
 from klamm.client.permissions import MAY_WRITE, with_permissions
@@ -18,11 +20,13 @@ from klamm.client.positions import Located, locate_in_log
 from klamm.client.producing import NewRecord, Producer, may_be_stored, record_size
 from klamm.client.reading import BULK_STEP, SHORT_STEP, Consumed, Reader
 from klamm.client.routing import partitions_of
-from klamm.findings import Kind
+from klamm.findings import Finding, Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.record_tools.number_sets import EVERY_NUMBER, NumberSet, offsets_text
+from klamm.record_tools.time_order import KeyTimes, MergingReader
 from klamm.record_tools.write_check.check import WriteCheck
+from klamm.record_tools.write_check.choices import learn_partitioner
 from klamm.record_tools.write_check.facts import WritePlan
 from klamm.tuples import NamedTuple
 
@@ -34,13 +38,15 @@ if TYPE_CHECKING:
 
     _Offsets = dict[TopicPartition, int]
 
+KINDS: Final = (Kind.FILTER, Kind.INCOMPLETE, Kind.KEY_PLACEMENT, Kind.ORDER, Kind.OWN_RECORDS, Kind.RETENTION)
+"""What a copy can find."""
 _CHUNK_RECORDS: Final = 2000
 _CHUNK_BYTES: Final = 1024 * 1024
 _WAIT_MS: Final = 500
 _EXAMPLES: Final = 10
 _ADVICE: Final = {
     Kind.RETENTION: "Raise retention.ms, or do not keep the timestamps",
-    Kind.ORDER: "Copy one partition at a time, beginning with the one that has the older records",
+    Kind.ORDER: "Its timestamps do not tell the order either. Copy one partition at a time, the older records first",
 }
 
 
@@ -59,6 +65,9 @@ class CopyPlan(NamedTuple):
     is_dry_run: bool = False
     source_offsets: Mapping[int, NumberSet] | None = None
     """The only offsets to read, by partition, such as those that a stopped copy has left."""
+    dropped_headers: frozenset[str] = frozenset()
+    group_id: str | None = None
+    """The group whose offsets say how far earlier copies have come."""
 
 
 class SourceProgress(TypedDict):
@@ -90,7 +99,11 @@ class CopyResult(TypedDict):
 
 
 class Copy:
-    """One copy of committed records. Call `begin`, and then `step` until it `is_done`. `run` runs an operation."""
+    """One copy of committed records. `run` runs an operation.
+
+    It reads its range twice, so that it is judged as a whole without keeping records. Call `begin`, `step` until it
+    `is_done`, and `end_trial`. That is a dry run. To send, enforce the findings, call `begin_sending`, and step again.
+    """
 
     def __init__(self, plan: CopyPlan, selection: Selection, run: Callable[[Operation[Any]], Work[Any]]) -> None:
         self._plan = plan
@@ -101,6 +114,14 @@ class Copy:
         self._sent_later: defaultdict[int, list[int]] = defaultdict(list)
         """The offsets of the stored records that follow a failed one, by source partition."""
         self._unconfirmed: list[Consumed] = []
+        self._is_trial = True
+        self._findings: list[Finding] = []
+        # A group's limited copy must not take a key's new value from one partition, and leave its old one for later.
+        self._is_merged = plan.group_id is not None and plan.limit is not None
+        """Whether the partitions are merged by time. That also begins once a key is found in several."""
+        self._key_times = KeyTimes()
+        self._hidden = ""
+        """Says which open transactions have cut the range short."""
         self.warnings: list[str] = []
         self.on_warning: Callable[[str], object] = lambda text: None
         self.examples: list[tuple[Consumed, int]] = []
@@ -114,19 +135,18 @@ class Copy:
             raise ValueError("the range ends before it begins")
         partitions = yield from self._run(partitions_of([plan.source], self._chosen_partitions()))
         if plan.source == plan.target:
-            self._warn(
-                f"{plan.source} is both the source and the target, so it gets these records twice, "
-                "and a deleted key may come back"
-            )
-        placement = yield from self._run(find_placement(plan.target))
+            text = f"{plan.source} is the source too, so it would get records twice, and a deleted key may come back"
+            self._findings.append(Finding(Kind.OWN_RECORDS, text))
+        placement = yield from self._run(unobserved(find_placement(plan.target)))
         permitted = (yield from self._run(with_permissions(plan.target))).topic_authorized_operations
         if permitted > 0 and not permitted & MAY_WRITE:
             raise KafkaError(errors.TOPIC_AUTHORIZATION_FAILED, f"the user lacks WRITE on {plan.target}")
-        of_source = []
-        if plan.partitioner == AUTO and len(placement.fitting) != 1:
-            of_source = (yield from self._run(find_placement(plan.source))).fitting
-        is_auto = plan.partitioner == AUTO
-        self._partitioner = placement.best(of_source) if is_auto else plan.partitioner
+        self._partitioner = plan.partitioner
+        if plan.partitioner == AUTO:
+            of_source = None
+            if len(placement.fitting) != 1:
+                of_source = yield from self._run(unobserved(find_placement(plan.source)))
+            self._partitioner = learn_partitioner(placement, of_source)
         write = WritePlan(plan.target, placement.partition_count, self._partitioner)
         run = self._run  # the lambda must not hold `self`, which would be a reference cycle
         self._check = WriteCheck(write, lambda operation: run(unobserved(operation)), _ADVICE)
@@ -134,19 +154,55 @@ class Copy:
         highest = max(index for _, index in partitions)
         if self._partitioner == SAME and highest >= placement.partition_count:
             raise ValueError(f"{plan.target} has no partition {highest}, so the records cannot keep their partitions")
-        starts, ends = yield from self._find_ranges(partitions, now_ms)
-        for name, index in partitions:
-            self._sources[index] = SourceProgress(
-                partition=index, next_offset=starts[name, index], end_offset=ends[name, index], sent_later=0
-            )
-        step = SHORT_STEP if self._selection.has_filter else BULK_STEP  # a filter may apply a schema to each record
-        self._reader = Reader(starts, ends, is_committed=True, reset=None, step=step)
+        self._starts, self._ends = yield from self._find_ranges(partitions, now_ms)
         hashing = JAVA if self._partitioner == SAME else self._partitioner
         self._producer = Producer(
             plan.target, 0, partitioner=hashing, compression=plan.compression, stops_at_failure=True
         )
-        if not plan.is_dry_run:
-            yield from self._run(self._producer.make_idempotent())
+        self._rewind()
+
+    def _rewind(self) -> None:
+        for partition, start in self._starts.items():
+            _, index = partition
+            self._sources[index] = SourceProgress(
+                partition=index, next_offset=start, end_offset=self._ends[partition], sent_later=0
+            )
+        self._sent.clear()
+        self.examples.clear()
+        step = SHORT_STEP if self._selection.has_filter else BULK_STEP  # a filter may apply a schema to each record
+        self._reader: Reader | MergingReader = Reader(
+            self._starts, self._ends, is_committed=True, reset=None, step=step
+        )
+        if self._is_merged:
+            self._reader = MergingReader(self._starts, self._ends)
+
+    def end_trial(self) -> list[Finding]:
+        """Return what the first reading has found."""
+        mistakes, doubts = self._selection.verdict(is_done=self._reader.is_done)
+        for text in doubts:
+            self._warn(text)
+        is_ordered = self._key_times.is_in_order
+        findings = [*mistakes, *(each for each in self._findings if each.kind is not Kind.ORDER or not is_ordered)]
+        if self._hidden and self._sent.total() != self._plan.limit:
+            findings.append(Finding(Kind.INCOMPLETE, self._hidden))
+        if not self._plan.is_dry_run:
+            self._rewind()
+        return findings
+
+    def begin_sending(self) -> Work[None]:
+        """Raises KafkaError, for example if the group has members."""
+        self._is_trial = False
+        yield from self._run(self._producer.make_idempotent())
+        yield from self._commit()  # a group that refuses commits must do so before anything is sent
+
+    def _commit(self) -> Work[None]:
+        if self._plan.group_id is not None and not self._is_trial:
+            offsets = {(self._plan.source, index): each["next_offset"] for index, each in self._sources.items()}
+            try:
+                yield from self._run(commit_offsets(self._plan.group_id, offsets))
+            except KafkaError as error:
+                cause = "it has members" if error.code == errors.UNKNOWN_MEMBER_ID else error.message
+                raise KafkaError(error.code, f"group {self._plan.group_id} has refused a commit: {cause}") from None
 
     def _chosen_partitions(self) -> Sequence[int]:
         """Return the partitions to read, or none for all. Raises ValueError."""
@@ -163,28 +219,45 @@ class Copy:
     def _find_ranges(self, partitions: list[TopicPartition], now_ms: int) -> Work[tuple[_Offsets, _Offsets]]:
         """Return each partition's first offset and its end offset."""
         plan = self._plan
-        starts = yield from self._locate(partitions, plan.start, now_ms)
         if plan.ends is None:
             wanted_ends = yield from self._locate(partitions, plan.end, now_ms)
         else:
             limits = {(name, index): Position("offset", plan.ends.get(index, 0)) for name, index in partitions}
             wanted_ends = yield from self._run(find_positions(limits))
-        latest = dict.fromkeys(partitions, Position("latest"))
-        stable_ends = yield from self._run(find_positions(latest, is_committed=True))
-        if plan.source_offsets is not None:
-            for each in partitions:
-                name, index = each
-                ranges = plan.source_offsets[index].ranges
-                if ranges[0].start < starts[each]:
-                    self._warn(f"{name}-{index} is read from offset {starts[each]}, so earlier ones are left out")
-                if ranges[0].start > wanted_ends[each]:
-                    self._warn(f"{name}-{index} is read up to offset {wanted_ends[each]}, so nothing of it is sent")
-                starts[each] = max(starts[each], ranges[0].start)
-                wanted_ends[each] = min(wanted_ends[each], ranges[-1].stop)
-        ends = {each: max(starts[each], min(wanted_ends[each], stable_ends[each])) for each in partitions}
-        if warning := hidden_records_warning(ends, wanted_ends):
+        last_wanted = {each: self._wanted_offsets(each[1]).ranges[-1].stop for each in partitions}
+        wanted_ends = {each: min(end, last_wanted[each]) for each, end in wanted_ends.items()}
+        yield from self._run(await_transactions(wanted_ends))
+        starts = yield from self._find_starts(partitions, now_ms)
+        stable_ends = yield from self._run(list_stable_ends(partitions))
+        unread = {each: end for each, end in wanted_ends.items() if starts[each] < end}
+        self._hidden = hidden_records_warning(stable_ends, unread)
+        # An awaited transaction may have got more records, and these belong to it.
+        is_open_ended = plan.ends is None and plan.end.kind == "latest"
+        limits_by_partition = last_wanted if is_open_ended else wanted_ends
+        ends = {each: min(limits_by_partition[each], stable_ends[each]) for each in partitions}
+        for each in partitions if plan.source_offsets is not None else ():
+            name, index = each
+            first = self._wanted_offsets(index).ranges[0].start
+            if first < starts[each]:
+                self._warn(f"{name}-{index} is read from offset {starts[each]}, so earlier ones are left out")
+            if first > ends[each]:
+                self._warn(f"{name}-{index} is read up to offset {ends[each]}, so nothing of it is sent")
+            starts[each] = max(starts[each], first)
+        return starts, {each: max(starts[each], end) for each, end in ends.items()}
+
+    def _find_starts(self, partitions: list[TopicPartition], now_ms: int) -> Work[_Offsets]:
+        plan = self._plan
+        if plan.group_id is None:
+            return (yield from self._locate(partitions, plan.start, now_ms))
+        located: Located = yield from self._run(find_group_starts(plan.group_id, partitions, plan.start, now_ms))
+        for warning in located.warnings:
             self._warn(warning)
-        return starts, ends
+        positions = {each: Position("offset", offset) for each, offset in located.offsets.items()}
+        starts: _Offsets = yield from self._run(find_positions(positions))
+        for (name, index), start in starts.items():
+            if start != located.offsets[name, index]:
+                self._warn(f"{name}-{index} has no offset {located.offsets[name, index]}, so it is read from {start}")
+        return starts
 
     def _locate(self, partitions: list[TopicPartition], position: Position, now_ms: int) -> Work[_Offsets]:
         located: Located = yield from self._run(locate_in_log(partitions, position, now_ms))
@@ -201,13 +274,17 @@ class Copy:
         return self.error is not None or self._reader.is_done or self._sent.total() == self._plan.limit
 
     def step(self, now_ms: int) -> Work[None]:
-        """Read and send the next records. A failure in the cluster sets `error`."""
+        """Read the next records, and judge or send them. A failure in the cluster sets `error`."""
         try:
             chosen = yield from self._read()
             if self._selection.has_undecoded:
                 self.error = "the filter cannot judge a record that it could not decode"
                 return
             self._count(chosen, (yield from self._send(chosen, now_ms)))
+            if not self._is_merged and any(each.kind is Kind.ORDER for each in self._findings):
+                self._is_merged = True
+                self._rewind()
+            yield from self._commit()
         except KafkaError as error:
             self.error = str(error)
         if self.error is None and self._reader.is_done and self.offsets_left:
@@ -236,27 +313,32 @@ class Copy:
         return chosen
 
     def _check_records(self, chosen: list[Consumed], records: list[NewRecord], now_ms: int) -> Work[None]:
-        """Warn of what the records would lose. Their schema ids stay valid, because the cluster is the same."""
+        """Find out what the records would lose. Their schema ids stay valid, because the cluster is the same."""
         if len(self._sources) > 1:
             for (topic, index), group in groupby(chosen, attrgetter("partition")):
                 self._check.records.add_source_keys(topic, index, [each.record.key for each in group])
-        for finding in (yield from self._check.before_writing(records, now_ms)):
-            self._warn(finding.text)
+        if self._is_merged:
+            self._key_times.add(chosen)
+        self._findings += yield from self._check.before_writing(records, now_ms)
 
     def _send(self, chosen: list[Consumed], now_ms: int) -> Work[Sequence[int | KafkaError]]:
         """Return each record's new partition, or its error."""
         keeps_partitions = self._partitioner == SAME
         keeps_timestamps = self._plan.keeps_timestamps
+        dropped = self._plan.dropped_headers
         records = []
         new = tuple.__new__  # faster than calling the class
         for (_, source_index), record, _ in chosen:
             index = source_index if keeps_partitions else None
             timestamp = record.timestamp if keeps_timestamps else None
-            records.append(new(NewRecord, (index, record.key, record.value, record.headers, timestamp)))
+            headers = tuple(each for each in record.headers if each[0] not in dropped) if dropped else record.headers
+            records.append(new(NewRecord, (index, record.key, record.value, headers, timestamp)))
         if not records:
             return []
-        yield from self._check_records(chosen, records, now_ms)
-        if self._plan.is_dry_run:
+        if self._is_trial:
+            yield from self._check_records(chosen, records, now_ms)
+            if not self._plan.is_dry_run:  # only the number of the records matters
+                return [0] * len(records)
             return list((yield from self._run(self._producer.place(records))))
         self._unconfirmed = chosen
         results = yield from self._run(self._producer.produce(records, now_ms))
@@ -298,7 +380,6 @@ class Copy:
         return unread.without(self._sent_later[index])
 
     def result(self) -> CopyResult:
-        self._selection.review(is_done=self._reader.is_done)
         unconfirmed = defaultdict(list)
         for each in self._unconfirmed:
             unconfirmed[each.partition_index].append(each.record.offset)
@@ -311,6 +392,6 @@ class Copy:
             partitioner=self._partitioner,
             targets=[{"partition": index, "records": count} for index, count in sorted(self._sent.items())],
             sources=list(self._sources.values()),
-            warnings=[*self.warnings, *self._selection.warnings],
+            warnings=list(self.warnings),
             error=self.error,
         )

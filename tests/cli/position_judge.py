@@ -18,6 +18,7 @@ from confluent_kafka.admin import AdminClient, OffsetSpec
 
 from compat.features.commands.in_process import klamm
 from compat.harness.waiting import wait_until
+from tests.cli.stuck_transactions import short_transaction_waits
 from tests.console.running import Console
 from tests.untidy_topics import UntidyTopic, read_topic
 
@@ -193,7 +194,7 @@ class Judge:
         for meant in self.positions():
             for isolation, records in (("read_committed", self.records), ("read_uncommitted", self.uncommitted)):
                 options = f"--offset={meant.text}", "--isolation-level", isolation, "--format", "%p %o\\n"
-                done = self.command("consume", self.name, "--exit", *options)
+                done = self.command("consume", self.name, "--exit", *options, "--allow", "incomplete")
                 printed = sorted(tuple(map(int, line.split())) for line in done.out.splitlines())
                 outcome = Outcome(None if done.status else printed, _warns_of_position(done.err))
                 self._compare("consume", meant, outcome, self.read_from(meant, records))
@@ -205,7 +206,7 @@ class Judge:
             later = len(self.read_from(meant, self.records))
             for option, expected in (("--offset", later), ("--before", total - later)):
                 options = f"{option}={meant.text}", "--partitioner", "same", "--dry-run", "--json"
-                done = self.command("copy", self.name, f"{self.name}-copy", *options)
+                done = self.command("copy", self.name, f"{self.name}-copy", *options, "--allow", "incomplete,order")
                 sent = None if done.status else json.loads(done.out)["records"]
                 self._compare(f"copy {option}", meant, Outcome(sent, _warns_of_position(done.err)), expected)
 
@@ -376,6 +377,7 @@ def _warns_of_position(text):
     return any("transaction" not in line and "partitioner" not in line for line in text.splitlines())
 
 
+@short_transaction_waits()
 def judge_all(cluster, seed):
     """Try all routes that the cluster has, and return the faults."""
     judge = Judge(cluster, seed)

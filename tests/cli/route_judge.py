@@ -17,6 +17,7 @@ from confluent_kafka import Producer
 
 from klamm.cli.main import main
 from klamm.testing import Cluster, ClusterError
+from tests.cli.stuck_transactions import short_transaction_waits
 from tests.console.running import Console
 from tests.proxy.conftest import Running
 from tests.untidy_topics import UntidyTopic, read_topic
@@ -167,6 +168,7 @@ class Judge:
     def printed(self):
         done = self.command("consume", self.name, "--exit", "--json")
         self.expect_notice_of_hidden_records("consume", done.err)
+        self.expect("consume: status", done.status == ("open" in self.topic.features), done.err)
         return done.out
 
     def exported(self, start):
@@ -241,22 +243,25 @@ class Judge:
     def judge_copies(self):
         for partition_count in self._target_counts():
             for options in ((), ("--partitioner", "same")):
+                if options and partition_count > self.topic.partition_count:
+                    continue  # the user then wants the keys where no partitioner puts them
                 target = self.new_topic(partition_count)
-                done = self.command("copy", self.name, target, *options)
+                done = first = self.command("copy", self.name, target, *options)
+                if first.status and "open" in self.topic.features:
+                    done = self.command("copy", self.name, target, *options, "--allow", "incomplete")
                 route, lacks_partitions = " ".join(["copy", *options]), partition_count < self.topic.partition_count
-                self.compare(
-                    route, Outcome(done.err, bool(done.status)), self._read(target), may_refuse=lacks_partitions
-                )
+                self.compare(route, Outcome("", bool(done.status)), self._read(target), may_refuse=lacks_partitions)
                 if not done.status:
-                    self.expect_notice_of_hidden_records("copy", done.err)
+                    self.expect_notice_of_hidden_records("copy", first.err)
 
     def judge_console_copy(self):
         target = self.new_topic(self.topic.partition_count)
-        body = json.dumps({"topic": self.name, "to": target, "dry_run": False}).encode()
-        result = self._http("/api/records/copy", body).json
-        said = " ".join(result["warnings"])
-        self.expect_notice_of_hidden_records("console copy", said)
-        self.compare("console copy", Outcome(said, bool(result["error"])), self._read(target))
+        fields = {"topic": self.name, "to": target, "dry_run": False}
+        response = self._http("/api/records/copy", json.dumps(fields).encode())
+        self.expect_notice_of_hidden_records("console copy", "" if response.status == 200 else response.json["error"])
+        if response.status != 200:
+            response = self._http("/api/records/copy", json.dumps(fields | {"allow": ["incomplete"]}).encode())
+        self.compare("console copy", Outcome("", bool(response.json["error"])), self._read(target))
 
     def judge_rest(self):
         response = self._http(f"/topics/{self.name}/records?format=binary")
@@ -298,11 +303,12 @@ class Judge:
         said["copy"] = self.command("copy", self.name, self.name, "--max-messages", "1").err
         if self.cluster.engine != "kafka":
             body = json.dumps({"topic": self.name, "to": self.name, "dry_run": True}).encode()
-            said["console copy"] = " ".join(self._http("/api/records/copy", body).json["warnings"])
+            said["console copy"] = str(self._http("/api/records/copy", body).json["findings"])
         for route, text in said.items():
             self.expect(f"{route}: onto its source", "twice" in text, f"it says {text!r}")
 
 
+@short_transaction_waits()
 def judge_all(cluster, seed, folder):
     """Try all routes that the cluster has, and return the faults."""
     judge = Judge(cluster, seed, folder)

@@ -46,7 +46,7 @@ def said(done):
     return [line.removeprefix("klamm: ") for line in done.err.splitlines()]
 
 
-@pytest.mark.parametrize("text", ["value.stauts!=done", "value.error!=null", "value.id=7 or 8", "status=failed"])
+@pytest.mark.parametrize("text", ["value.retried!=true", "value.error=null", "level=warn"])
 def test_all_tools_use_the_same_words(console, topic, text):
     fill(topic, ORDERS)
     consumed = klamm("consume", topic, "--exit", "--group", topic, "--filter", text)
@@ -67,10 +67,50 @@ def test_the_console_names_a_record_that_it_could_not_decode(console, topic):
     assert warnings == [f"the filter could not decode {topic}-0, offset 1"]
 
 
-def test_a_copy_warns_after_its_first_thousand_records(topic):
-    fill(topic, ORDERS * 25)
-    (warning,) = said(klamm("copy", topic, "target", "--dry-run", "--filter", "value.nope!=1"))
-    assert "true for 1,000 records" in warning
+@pytest.mark.parametrize("text", ["value.stauts!=done", "-status=done"])
+def test_a_mistaken_filter_changes_nothing(console, topic, text):
+    fill(topic, ORDERS * 50)
+    console.post("topics", name=(target := f"{topic}-copy"), partitions=1)
+    consume = ["consume", topic, "--exit", "--group", topic, f"--filter={text}"]
+    copy = ["copy", topic, target, f"--filter={text}"]
+    for command in consume, copy, [*copy, "--dry-run"]:
+        done = klamm(*command)
+        assert done.status == 1 and "--allow filter" in done.err
+    fields = {"topic": topic, "to": target, "filter": text}
+    assert [each["kind"] for each in console.post("records/copy", **fields, dry_run=True)["findings"]] == ["filter"]
+    assert console.refusal("records/copy", **fields, dry_run=False)[0] == 409
+    assert klamm("consume", target, "--exit").out == ""
+    assert len(klamm(*consume, "--allow", "filter").out.splitlines()) == 3000
+    assert klamm(*copy, "--allow", "filter").status == 0
+    assert console.post("records/copy", **fields, dry_run=False, allow=["filter"])["records"] == 3000
+
+
+def test_a_field_that_only_the_last_record_has_is_no_typo(topic):
+    fill(topic, [*ORDERS * 50, {"state": "x", "statu": "y"}])
+    assert klamm("consume", topic, "-e", "-g", topic, "-f", "%o", "--filter", "value.statu=y")[:2] == (0, "3000")
+    assert klamm("copy", topic, "target", "--filter", "value.statu=y")[::2] == (0, "")
+
+
+def test_a_groups_filter_is_also_judged_by_the_records_before_its_position(topic):
+    command = ["consume", topic, "--exit", "--group", topic, "--filter", "value.status=failed"]
+    for values in ORDERS, ["only this one is no object"]:
+        fill(topic, values)
+        assert klamm(*command).status == 0
+
+
+def test_a_group_on_an_empty_topic_judges_its_filter_by_what_arrives(topic, monkeypatch):
+    run = record_streams.RecordPrinter.run
+    with monkeypatch.context() as patched:
+        patched.setattr(record_streams.RecordPrinter, "run", lambda *given: fill(topic, ORDERS) or run(*given))
+        done = klamm("consume", topic, "--exit", "--group", topic, "--filter", "value.stauts=failed")
+    assert done.status == 1 and "--allow filter" in done.err
+    assert len(klamm("consume", topic, "--exit", "--group", topic).out.splitlines()) == len(ORDERS)
+
+
+def test_several_filters_must_all_match(topic):
+    fill(topic, ORDERS)
+    filters = ["--filter", "value.id<7 or value.id>50", "--filter", "value.status=failed or value.id=1"]
+    assert klamm("consume", topic, "--exit", "--format", "%o ", *filters) == (0, "0 1 6 54 ", "")
 
 
 @pytest.mark.parametrize(("route", "ready"), [("records/stream", b"done"), ("activity", b"ready")])

@@ -111,11 +111,9 @@ def test_a_group_with_one_commit_has_a_numeric_lag(cluster):
     assert "healthy: lag 0, and unknown in 2 partitions" in listed.err
 
 
-def test_a_group_says_that_it_ignores_a_position(cluster):
+def test_a_position_that_a_group_would_ignore_is_refused(cluster):
     cluster.seek("resuming", "hours", to=99)
-    done = klamm("consume", "hours", "--group", "resuming", "--offset", "-5", "--exit")
-    assert done.out == "x\n"
-    assert "the position is ignored" in done.err
+    assert klamm("consume", "hours", "--group", "resuming", "--offset", "-5", "--exit")[:2] == (2, "")
 
 
 def test_a_dry_run_warns_and_deletes_nothing(cluster):

@@ -102,8 +102,8 @@ def test_every_route_keeps_the_bytes(cluster, own, tmp_path):
         with Cluster(seed=str(tmp_path / "seed.jsonl")) as seeded:
             assert stored(seeded, "source") == RECORDS
     assert run(f"consume source -e -f %o --filter value.id=7 --registry {own.registry_url}").out == "0"
-    assert "pass --registry" in run("consume source -e --filter value.id=7").err
-    assert "0 records sent" in run("copy source copied --filter=-value.id=7", status=1).out
+    assert "pass --registry" in run("consume source -e --filter value.id=7 --registry=").err
+    assert "0 records sent" in run("copy source copied --filter=-value.id=7 --registry=", status=1).out
 
 
 def test_the_console_sends_what_it_has_previewed(own):
@@ -141,7 +141,7 @@ def test_keys_return_to_their_partitions(cluster, setting, name, wrong):
     before = [stored(cluster, name, index) for index in range(3)]
     fill(cluster, f"clone-{name}", partitions=3)
     assert run(f"copy {name} clone-{name}").out.endswith(f"partitioner {name}\n")
-    assert "partitioner" in run(f"copy dead-{name} {name} --partitioner {wrong} --dry-run").err
+    assert "--allow key-placement" in run(f"copy dead-{name} {name} --partitioner {wrong}", status=1).err
     assert run(f"copy dead-{name} {name}")[1:] == (f"{name}: 30 records sent, with the partitioner {name}\n", "")
     lines = run(f"consume dead-{name} --exit --json").out
     assert run(f"produce {name} --json --partitioner auto", lines).err == ""
@@ -227,7 +227,7 @@ def test_an_export_is_encoded_again_with_another_schema(own):
 def test_a_group_does_not_skip_a_record_that_the_filter_cannot_decode(cluster, own):
     fill(cluster, "undecoded", RECORDS[:1])
     command = "consume undecoded --exit --group careful --filter value.id=7 -f %o"
-    assert "pass --registry" in run(command, status=2).err
+    assert "pass --registry" in run(f"{command} --registry=", status=2).err
     assert run(f"{command} --registry {own.registry_url}").out == "0"
 
 
@@ -247,7 +247,7 @@ def test_keys_follow_the_application_after_the_topic_has_grown(own, setting, mon
     run(f"topics add-partitions {grown} --total 5")
     fill(own, expected, numbered(60), 5, partitioner=setting)
     fill(own, dead, numbered(60))
-    assert "if the topic once had fewer partitions" in run(f"copy {dead} {grown}").err
+    run(f"copy {dead} {grown}")
     assert stored(own, grown, 4) == stored(own, expected, 4) != []
 
 

@@ -89,7 +89,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_registry_argument(parser, "decode keys and values")
     add_proto_arguments(parser)
     add_filter_argument(parser)
-    add_allow_argument(parser, Kind.INCOMPLETE)
+    add_allow_argument(parser, Kind.FILTER, Kind.INCOMPLETE, Kind.LOSSY_OUTPUT)
     start = parser.add_mutually_exclusive_group()
     start.add_argument(
         "-o", "--offset", type=position, metavar="POSITION",
@@ -154,7 +154,13 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
     printer = RecordPrinter(_text(args, source, own, undecoded), args.max_messages, args.idle)
     notices = Notices(own, args)
     has_own_filter_source = source is None and args.filter and own.registry.url
-    choice = _Choice(args, own.registry.connection if has_own_filter_source else source, notices)
+    filter_source = own.registry.connection if has_own_filter_source else source
+    is_judged = True
+    if args.group and (args.filter or start.kind not in ("earliest", "latest")):
+        from klamm.cli.commands.group_checks import check_group
+
+        is_judged = check_group(client, args, start, filter_source)
+    choice = _Choice(args, filter_source, notices, is_judged=is_judged)
 
     def choose(records: list[Consumed], limit: int | None) -> list[Consumed]:
         if source is None and not args.json and own.begins_decoding(records):
@@ -177,13 +183,18 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
 
 
 class _Choice:
-    """Chooses the records to print, with or without a filter, and keeps `notices` informed."""
+    """Chooses the records to print, with or without a filter, and keeps `notices` informed.
 
-    def __init__(self, args: argparse.Namespace, source: SchemaSource | None, notices: Notices) -> None:
-        self._has_group = bool(args.group)
+    Unless a group's filter `is_judged` already, it is judged by the records that arrive, before they are committed.
+    """
+
+    def __init__(
+        self, args: argparse.Namespace, source: SchemaSource | None, notices: Notices, *, is_judged: bool
+    ) -> None:
+        self._has_group, self._allowed, self._is_judged = bool(args.group), args.allow, is_judged
         self._next_review_s = math.inf if args.exit else time.monotonic() + _REVIEW_S
         self._source, self._notices = source, notices
-        self._selection = selection_of(args.filter, source) if args.filter else None
+        self._selection = selection_of(args.filter, source, report) if args.filter else None
 
     def choose(self, records: list[Consumed], limit: int | None) -> list[Consumed]:
         chosen = records[:limit] if self._selection is None else self._matching(self._selection, records, limit)
@@ -211,6 +222,8 @@ class _Choice:
                 "that record may match, so the group has committed neither it nor the others of the same read. "
                 "To skip offset N of partition P, use the filter 'offset!=N TERMS or partition!=P TERMS'"
             )
+        if records and not self._is_judged:
+            self._allowed.enforce(selection.verdict(is_done=False)[0])
         return chosen
 
 

@@ -6,13 +6,16 @@ import argparse
 import json
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.cli.allowing import add_allow_argument
 from klamm.cli.commands.filtering import FILTERS, add_filter_argument, open_schemas, selection_of
+from klamm.cli.commands.own_registry import OwnRegistry
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
     POSITIONS,
     add_command,
     add_registry_argument,
     count,
+    not_empty,
     now_ms,
     partition_numbers,
     position,
@@ -29,7 +32,7 @@ from klamm.client.key_placement import AUTO, PARTITIONERS
 from klamm.client.offsets import Position
 from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import ProtocolError
-from klamm.record_tools.copying import Copy, CopyPlan, CopyResult
+from klamm.record_tools.copying import KINDS, Copy, CopyPlan, CopyResult
 from klamm.record_tools.deserializers import Decoders, ShownRecord
 from klamm.record_tools.number_sets import NumberSet, parse_offsets
 from klamm.runtime.steps import run_to_completion
@@ -41,8 +44,9 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
 
 _EPILOG: Final = f"""\
-Sends the committed records that SOURCE has now. Keys, values and headers stay exact, and SOURCE is not changed. After
-a failure or Ctrl-C, the command says what it has sent, and how to send the rest.
+Sends the committed records that SOURCE has now. Keys, values and headers stay exact, and SOURCE is not changed. All
+records are checked before the first is sent. After a failure or Ctrl-C, the command says what it has sent, and how to
+send the rest.
 
 {FILTERS}
 
@@ -51,6 +55,7 @@ a failure or Ctrl-C, the command says what it has sent, and how to send the rest
 examples:
   klamm copy dead-orders orders --filter 'headers.error:timeout' --dry-run
   klamm copy dead-orders orders --offset 2h --partitioner librdkafka
+  klamm copy dead-orders orders --group redrive --drop-header attempts
   klamm copy orders retries --partition 0 --offset 40 --before 50"""
 _SHOWN_CHARACTERS: Final = 50
 
@@ -75,10 +80,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="read only these offsets of these partitions, such as 0:2,5-9/1:40-",
     )  # fmt: skip
     add("-n", "--max-messages", type=count, metavar="N", help="send at most N records")
+    add("-g", "--group", type=not_empty, help="continue where the last copy with this group has stopped")
+    add(
+        "--drop-header", type=not_empty, action="append", default=[], metavar="NAME",
+        help="leave out this header; can be repeated",
+    )  # fmt: skip
     add("--partitioner", choices=PARTITIONERS, default=AUTO, help=f"{PARTITIONER_HELP} (default: auto)")
     add("--keep-timestamps", action="store_true", help="keep the timestamps, although retention may then delete sooner")
     add("-z", "--compression", choices=NAMES, default="none", help="the codec (default: none)")
     add("--dry-run", action="store_true", help="show what would be sent")
+    add_allow_argument(parser, *KINDS)
 
 
 def _source_offsets(text: str) -> dict[int, NumberSet]:
@@ -110,12 +121,22 @@ def _copy(client: Client, args: argparse.Namespace) -> int:
         compression=NAMES.index(args.compression),
         is_dry_run=args.dry_run,
         source_offsets=args.source_offsets,
+        dropped_headers=frozenset(args.drop_header),
+        group_id=args.group,
     )
-    selection = selection_of(args.filter, open_schemas(args) if args.filter or args.dry_run else None)
+    source = open_schemas(args) if args.filter or args.dry_run else None
+    if source is None and args.filter and (own := OwnRegistry(client, args)).url:
+        source = own.connection
+    selection = selection_of(args.filter, source)
     copy = Copy(plan, selection, run_operation)
     copy.on_warning = report
     run_to_completion(copy.begin(now_ms()))
-    status = _run_steps(copy)
+    status = _run_steps(copy, "checking")
+    findings = copy.end_trial()
+    if not args.dry_run and copy.error is None:
+        args.allow.enforce(findings)
+        run_to_completion(copy.begin_sending())
+        status = _run_steps(copy, "copying")
     result = copy.result()
     if args.json:
         print(json.dumps(result))
@@ -123,12 +144,15 @@ def _copy(client: Client, args: argparse.Namespace) -> int:
         if args.dry_run:
             _print_examples(copy, selection.decoders)
         _print_result(plan, result)
-    return report(copy.error, status or 1) if copy.error else 0
+    if copy.error:
+        return report(copy.error, status or 1)
+    args.allow.enforce(findings)  # a dry run shows its records, and then fails as the copy would
+    return 0
 
 
-def _run_steps(copy: Copy) -> int:
+def _run_steps(copy: Copy, title: str) -> int:
     """Run the copy, and return the exit status for the signal that has stopped it, or 0."""
-    with StopSignals() as signals, progress_bar("copying", copy.offsets_left, unit="records", is_delayed=True) as bar:
+    with StopSignals() as signals, progress_bar(title, copy.offsets_left, unit="records", is_delayed=True) as bar:
         signals.is_deferred = True
         try:
             while not copy.is_done and not signals.status:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING, Final, Protocol
 
-from klamm.cli import StoreLast
 from klamm.cli.commands.parts import registry_url
 from klamm.cli.commands.proto_options import plain_forms
-from klamm.cli.connecting import report
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from klamm.record_tools.selection import Selection
     from klamm.schemas.lookup import Schemas
 
@@ -24,7 +24,8 @@ value.at="2020-01-01 10:00"."""
 
 
 def add_filter_argument(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--filter", action=StoreLast, default="", help="only the records that match, as in the console")
+    text = "only the records that match, as in the console; if repeated, all must match"
+    parser.add_argument("--filter", action="append", default=[], help=text)
 
 
 class SchemaSource(Protocol):
@@ -50,8 +51,10 @@ def open_schemas(args: argparse.Namespace) -> SchemaSource | None:
     return source
 
 
-def selection_of(text: str, source: SchemaSource | None) -> Selection:
-    """Parse a filter. A command without one does not need these imports."""
+def selection_of(
+    texts: list[str], source: SchemaSource | None, on_warning: Callable[[str], object] = lambda text: None
+) -> Selection:
+    """Parse the filters. A command without one does not need these imports."""
     from klamm.record_tools.deserializers import FROM_FILE, Decoders
     from klamm.record_tools.filter_compiler import parse_filter
     from klamm.record_tools.selection import Selection
@@ -59,4 +62,4 @@ def selection_of(text: str, source: SchemaSource | None) -> Selection:
 
     schemas = Schemas(None) if source is None else source.schemas
     for_key, for_value = (FROM_FILE if part in schemas.plain_forms else "auto" for part in ("key", "value"))
-    return Selection(parse_filter(text), Decoders(schemas, (for_key, for_value)), on_warning=report)
+    return Selection(parse_filter(*texts), Decoders(schemas, (for_key, for_value)), on_warning)

@@ -18,7 +18,8 @@ const PARTITIONERS = [
  * @typedef {{ kind: string, text: string }} Part
  * @typedef {{ partition: number, offset: number, to_partition: number, key: Part, value: Part }} Example
  * @typedef {{ records: number, unconfirmed: number, dry_run: boolean, partitioner: string, sources: Source[],
- *   unconfirmed_offsets: string, remaining_offsets: string, examples: Example[], warnings: string[], error: string | null }} Result
+ *   unconfirmed_offsets: string, remaining_offsets: string, examples: Example[], warnings: string[], error: string | null,
+ *   findings: { kind: string, text: string }[] }} Result
  */
 
 /**
@@ -47,11 +48,12 @@ export function CopyRecords({ parameters, onClose }) {
     setState({});
   }
 
-  /** @param {{ dry_run: boolean, ends?: object, source_offsets?: string, partitioner?: string }} fields */
+  /** @param {{ dry_run: boolean, ends?: object, source_offsets?: string, partitioner?: string, allow?: string[] }} fields */
   async function request(fields) {
     setState({ isBusy: true });
     try {
-      setState({ result: await send("/api/records/copy", { ...chosenBy(parameters), ...form, ...fields }) });
+      const body = { ...chosenBy(parameters), ...form, ...fields };
+      setState({ result: await send("/api/records/copy", body), allowed: fields.allow });
     } catch (error) {
       const isInDoubt = error instanceof TypeError && !fields.dry_run;
       setState({ problem: reasonOf(error) + (isInDoubt ? ", so some records may have been sent" : "") });
@@ -66,11 +68,12 @@ export function CopyRecords({ parameters, onClose }) {
 
   function sendPreviewed() {
     const ends = (result?.sources ?? []).map((each) => [each.partition, each.end_offset]);
-    request({ dry_run: false, ends: Object.fromEntries(ends) });
+    request({ dry_run: false, ends: Object.fromEntries(ends), allow: result?.findings.map((each) => each.kind) });
   }
 
   function sendRest() {
-    request({ dry_run: false, source_offsets: result?.remaining_offsets, partitioner: result?.partitioner });
+    const rest = { source_offsets: result?.remaining_offsets, partitioner: result?.partitioner };
+    request({ dry_run: false, ...rest, allow: state.allowed });
   }
 
   const what = parameters.copy === "view" ? "all records of this view" : "this record";
@@ -87,7 +90,8 @@ export function CopyRecords({ parameters, onClose }) {
       ${result && html`<${Outcome} result=${result} />`}
       <div class="actions">
         <button class=${canSend ? "" : "main"}>Preview</button>
-        <button type="button" class=${canSend ? "main" : ""} disabled=${!canSend} onClick=${sendPreviewed}>Send</button>
+        <button type="button" class=${canSend ? "main" : ""} disabled=${!canSend} onClick=${sendPreviewed}>
+          ${canSend && result.findings.length > 0 ? "Send anyway" : "Send"}</button>
         ${canResume && html`<button type="button" class="main" onClick=${sendRest}>Send the rest</button>`}
       </div>
     </form>
@@ -99,7 +103,8 @@ function Outcome({ result }) {
   const isDone = !result.dry_run && !result.error;
   const unfinished = result.dry_run ? [] : result.sources.filter((each) => each.next_offset < each.end_offset);
   const count = `${plural(result.records, "committed record")} ${result.dry_run ? "would be sent" : "sent"}`;
-  return html`${[...result.warnings, result.error].map((text) => html`<${Problem} text=${text} />`)}
+  const problems = [...result.findings.map((each) => each.text), ...result.warnings, result.error];
+  return html`${problems.map((text) => html`<${Problem} text=${text} />`)}
     <p class=${isDone ? "done" : ""} role="status">${count}, with the partitioner ${result.partitioner}.</p>
     ${result.unconfirmed > 0 && html`<p>${number(result.unconfirmed)} more may have been stored without a confirmation:
       source offsets ${result.unconfirmed_offsets}.</p>`}

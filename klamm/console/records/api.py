@@ -16,10 +16,11 @@ from klamm.console.records import export
 from klamm.console.records.producing import base64_or_null
 from klamm.console.records.record_scan import RecordScan, ScanQuery, read_record
 from klamm.console.records.tail import Tail
+from klamm.findings import AS_JSON, Allowed, Refusal, parse_kinds
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
 from klamm.kproto.errors import KafkaError, ProtocolError
-from klamm.record_tools.copying import Copy, CopyPlan
+from klamm.record_tools.copying import KINDS, Copy, CopyPlan
 from klamm.record_tools.deserializers import Decoders, ShownRecord
 from klamm.record_tools.formats import DECODERS
 from klamm.record_tools.number_sets import NumberSet, parse_offsets
@@ -47,7 +48,7 @@ _OFFSETS_CHARACTERS_MAX: Final = 50_000
 """Parsing longer `source_offsets` would block the event loop."""
 _COPY_FIELDS: Final = (
     "topic", "to", "dry_run", "filter", "start", "ends", "partitions", "limit", "partitioner", "keep_timestamps",
-    "key_decoder", "value_decoder", "source_offsets",
+    "key_decoder", "value_decoder", "source_offsets", "allow",
 )  # fmt: skip
 
 
@@ -101,6 +102,16 @@ def _copy_plan(parameters: Parameters) -> CopyPlan:
         is_dry_run=parameters.flag("dry_run"),
         source_offsets=_source_offsets(parameters),
     )
+
+
+def _allowed_in_copy(parameters: Parameters) -> Allowed:
+    names = parameters.get("allow", [])
+    if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
+        raise ConsoleError(400, "allow must be a list of kinds of findings")
+    try:
+        return Allowed(parse_kinds(names, KINDS), AS_JSON)
+    except ValueError as error:
+        raise ConsoleError(400, str(error)) from None
 
 
 def _source_offsets(parameters: Parameters) -> dict[int, NumberSet] | None:
@@ -263,10 +274,13 @@ class Records:
         return scan.selection.warnings
 
     def copy(self, parameters: Parameters) -> Work[Json]:
-        """Send the matching records to the topic `to`. After a failure midway, the result has an `error`."""
+        """Send the matching records to the topic `to`. After a failure midway, the result has an `error`.
+
+        A dry run returns the `findings` for which the copy would be refused.
+        """
         cluster = self._cluster.for_user(parameters.request)
         decoders = self._decoders(parameters)
-        plan = _copy_plan(parameters)
+        plan, allowed = _copy_plan(parameters), _allowed_in_copy(parameters)
         test = yield from parameters.filter(self._schemas)
         cluster.topic(plan.source, *plan.partitions)
         cluster.topic(plan.target)
@@ -277,11 +291,21 @@ class Records:
             raise ConsoleError(400, str(error)) from None
         while not copy.is_done:
             yield from copy.step(cluster.broker.kafka_clock.time_ms())
+        findings = [each for each in copy.end_trial() if each.kind not in allowed.kinds]
+        if not plan.is_dry_run and copy.error is None:
+            try:
+                allowed.enforce(findings)
+            except Refusal as refusal:
+                raise ConsoleError(409, str(refusal)) from None
+            yield from copy.begin_sending()
+            while not copy.is_done:
+                yield from copy.step(cluster.broker.kafka_clock.time_ms())
         examples = []
         for each, target in copy.examples:
             row = yield from ShownRecord(*each.partition, each.record, decoders).row()
             examples.append(row | {"to_partition": target})
-        return {**copy.result(), "examples": examples}
+        found = [{"kind": str(kind), "text": text} for kind, text in findings]
+        return {**copy.result(), "examples": examples, "findings": found}
 
     def _query(self, parameters: Parameters, limit: int) -> Work[ScanQuery]:
         query = query_from(parameters, limit)
