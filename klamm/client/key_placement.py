@@ -91,16 +91,20 @@ class KeyPlacement:
         return any(hashed % count == index for count in self._earlier_counts)
 
     def fitting_other_count(self) -> list[str]:
-        """Return the partitioners that explain the first keys with another partition count, as in a dump's source."""
+        """Return the partitioners that explain the first keys with another partition count, as in a dump's source.
+
+        The one that needs the fewest partitions comes first, because among many counts, one fits a few keys by chance.
+        """
         counts = [
             each for each in range(self.highest_index + 1, _EARLIER_COUNT_MAX + 1) if each != self.partition_count
         ]
-        names = []
+        lowest = {}
         for name, key_hash in HASHES.items():
             hashed = [(key_hash(key), indexes[0]) for key, indexes in islice(self._indexes.items(), _SAMPLED_KEYS)]
-            if any(all(number % count == index for number, index in hashed) for count in counts):
-                names.append(name)
-        return names
+            fits = (count for count in counts if all(number % count == index for number, index in hashed))
+            if found := next(fits, None):
+                lowest[name] = found
+        return sorted(lowest, key=lowest.__getitem__)
 
     def contradicts(self, other: KeyPlacement) -> bool:
         """Return whether both sets of keys fit a partitioner, but not the same one."""

@@ -110,7 +110,7 @@ def _kept_partitions_problem(plan: WritePlan, records: InputFacts, recent: KeyPl
     for key, index in sorted(kept.keys):
         if (other := recent.other_partition(key, index)) is not None:
             return f"{_moved_key_text(key, other, index, recent)}, because the records keep their partition numbers"
-    if plan.partitioner == SAME or kept.key_count < TELLING_KEYS or partitions_fit(kept, recent):
+    if plan.partitioner == SAME or not kept.key_count or partitions_fit(kept, recent):
         return ""
     reason = f"no usual partitioner puts their keys there if a topic has {plan.partition_count} partitions"
     if kept.contradicts(recent):
