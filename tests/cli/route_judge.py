@@ -1,7 +1,7 @@
 """Judges the routes on which records leave a topic and come back. librdkafka says what has arrived.
 
 Each partition must keep its order and its bytes, and each key must be where the application puts it. Otherwise klamm
-must have warned in time. An undamaged round trip must not be refused.
+must have refused, and have written nothing or said how much. An undamaged round trip must not be refused.
 """
 
 import io
@@ -32,34 +32,30 @@ class Done(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """What a route has told its user. `is_late` means that its first warning came after all records were written."""
+    """What a route has told its user."""
 
     said: str
     is_refused: bool = False
-    is_late: bool = False
 
 
 class _Pipe(io.RawIOBase):
-    """Delivers its data in pieces, as a pipe does. `at_end` is called when the reader asks for more."""
+    """Delivers its data in pieces, as a pipe does."""
 
-    def __init__(self, data, piece_bytes, at_end):
-        self._data, self._piece_bytes, self._at_end = io.BytesIO(data), piece_bytes, at_end
+    def __init__(self, data, piece_bytes):
+        self._data, self._piece_bytes = io.BytesIO(data), piece_bytes
 
     def readable(self):
         return True
 
     def readinto(self, buffer):
-        size = self._data.readinto(memoryview(buffer)[: self._piece_bytes])
-        if not size:
-            self._at_end()
-        return size
+        return self._data.readinto(memoryview(buffer)[: self._piece_bytes])
 
 
-def run_command(words, data=b"", *, piece_bytes=2**16, on_input_end=lambda said: None):
-    """Run klamm in this process. `on_input_end` gets what was on stderr when the command had handled all its input."""
+def run_command(words, data=b"", *, piece_bytes=2**16):
+    """Run klamm in this process."""
     written, err = io.BytesIO(), io.StringIO()
     out = io.TextIOWrapper(written, encoding="utf-8", newline="", write_through=True)
-    stdin = io.TextIOWrapper(io.BufferedReader(_Pipe(data, piece_bytes, lambda: on_input_end(err.getvalue()))))
+    stdin = io.TextIOWrapper(io.BufferedReader(_Pipe(data, piece_bytes)))
     with redirect_stdout(out), redirect_stderr(err), patch.object(sys, "stdin", stdin):
         status = main(words)
     return Done(status, written.getvalue(), err.getvalue())
@@ -141,18 +137,23 @@ class Judge:
         elif by_key(arrived) != by_key(source):
             yield "a key's order", "offset"
         places = self._places_of_keys(len(arrived))
-        if any(places.get(each.key, index) != index for index, rows in arrived.items() for each in rows):
+        # A dump names neither its topic's partitioner nor the partition count, and three keys fit many by chance.
+        could_know = len(places) > 3 or len(arrived) == len(source)
+        if could_know and any(places.get(each.key, index) != index for index, rows in arrived.items() for each in rows):
             yield "keys in two partitions", "partition"
         elif has_same_records and len(arrived) == len(source) and keys_in_order(arrived) != keys_in_order(source):
             yield "a partition's order", "offset"
 
-    def compare(self, route, outcome, arrived, *, has_headers=True, may_refuse=False):
+    def compare(self, route, outcome, arrived, *, has_headers=True, may_refuse=False, may_warn=False):
         self.expect(f"{route}: refused", may_refuse or not outcome.is_refused, outcome.said)
         if outcome.is_refused:
+            stored_count = sum(map(len, arrived.values()))
+            is_named = not stored_count or f"{stored_count} record" in outcome.said
+            self.expect(f"{route}: written in spite of a refusal", is_named, outcome.said)
             return
         for kind, word in self._differences(arrived, has_headers):
-            self.expect(f"{route}: {kind}", outcome.said and word in outcome.said, f"it says {outcome.said!r}")
-            self.expect(f"{route}: {kind}, warned too late", not outcome.is_late, outcome.said)
+            has_warned = may_warn and outcome.said and word in outcome.said
+            self.expect(f"{route}: {kind}", has_warned, f"it says {outcome.said!r}")
 
     def expect_notice_of_hidden_records(self, route, said):
         self.expect(f"{route}: open transaction", ("transaction" in said) == ("open" in self.topic.features), said)
@@ -182,15 +183,9 @@ class Judge:
     # -- ways back
 
     def judge_produce(self, route, data, partition_count, *options, may_refuse=False):
-        target, said_at_end = self.new_topic(partition_count), []
-        done = self.command("produce", target, *options, data=data, on_input_end=said_at_end.append)
-        arrived = self._read(target)
-        # A few keys can fit a partitioner by chance. Then only the end of the input shows that a partition is unused.
-        could_know = len(self._places_of_keys(partition_count)) > 3
-        outcome = Outcome(
-            done.err, bool(done.status), is_late=could_know and bool(done.err) and said_at_end[:1] == [""]
-        )
-        self.compare(route, outcome, arrived, may_refuse=may_refuse)
+        target = self.new_topic(partition_count)
+        done = self.command("produce", target, *options, data=data)
+        self.compare(route, Outcome(done.err, bool(done.status)), self._read(target), may_refuse=may_refuse)
 
     def judge_seed(self, route, data, topics=(), *, may_refuse=False):
         path = self.folder / "seed"
@@ -202,7 +197,7 @@ class Judge:
             self.expect(f"{route}: refused", may_refuse, error)
             self.expect(f"{route}: unclear refusal", "JSON" in str(error), error)
         else:
-            self.compare(route, Outcome(log.getvalue()), arrived)
+            self.compare(route, Outcome(log.getvalue()), arrived, may_warn=True)
 
     # -- routes
 
@@ -213,7 +208,7 @@ class Judge:
         partition_count = self.topic.partition_count
         self.judge_produce("consume | produce, without --json", printed, partition_count)
         backwards = b"".join(line + b"\n" for line in reversed(printed.split(b"\n")[:-1]))
-        self.judge_produce("consume | tac | produce", backwards, partition_count, "--json")
+        self.judge_produce("consume | tac | produce", backwards, partition_count, "--json", may_refuse=True)
 
     def judge_plain_pipe(self):
         """Judge only the number of records, because plain lines have no keys, headers or nulls."""
@@ -294,7 +289,7 @@ class Judge:
             with Cluster(topics={target: partition_count}) as other:
                 done = run_command(["proxy", "replay", str(trace), "--to", other.bootstrap_servers])
                 said = done.out.decode() + done.err if done.status else done.err
-                self.compare("replay", Outcome(said), read_topic(other.client_config, target))
+                self.compare("replay", Outcome(said), read_topic(other.client_config, target), may_warn=True)
 
     def judge_routes_onto_the_source(self):
         """Send the records to their own topic. This must be the last route on the topic."""

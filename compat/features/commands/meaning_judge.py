@@ -1,17 +1,15 @@
 """Judges whether records keep their meaning on the routes between two clusters whose schema ids differ.
 
 Confluent's serializers write the source, and Confluent's deserializers read the target. Each key's newest value must be
-the same in both, or klamm must have said something about the cause. A `Case` is a source topic, and a route is a
-function that moves its records.
+the same in both, or klamm must have refused and left the target as it was. A warning counts for nothing. A `Case` is a
+source topic, and a route is a function that moves its records.
 """
 
 from __future__ import annotations
 
 import json
-import logging
 import time
 from collections.abc import Callable
-from io import StringIO
 from itertools import count
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -78,7 +76,7 @@ _LOOK_ALIKES = [
 
 
 class Case(NamedTuple):
-    """A source topic. `word` must occur in what klamm says if a route changes the records' meaning."""
+    """A source topic. `word` must occur in what klamm says if it refuses the records."""
 
     word: str
     value: Schema | None = None
@@ -107,30 +105,30 @@ CASES = {
     "versions": Case("schema", _SWAPPED[0], earlier_version=_SWAPPED[1]),
     "unregistered": Case("schema", _avro("Unregistered", "account", "cents"), has_subject=False),
     "split-keys": Case("order", splits_keys=True),
-    "updates": Case("partition ", updates_target=True),
+    "updates": Case("key-placement", updates_target=True),
     "old": Case("retention", age_ms=10 * _DAY_MS),
 }
 
 
 class Verdict(NamedTuple):
     is_same: bool
-    said: str
-    """What the writing side has said, in warnings or an error."""
+    refusal: str
+    """The error with which the writing side has failed, or ""."""
+    is_unchanged: bool
 
     def is_right(self, case: Case) -> bool:
-        return self.is_same or case.word in self.said
+        return self.is_unchanged and case.word in self.refusal if self.refusal else self.is_same
 
 
 KNOWN_LIMITS = {
-    # The id stands for another version of the right subject, which decodes the bytes too. A restore into the source's
-    # own registry looks exactly the same, so a warning would be false there.
-    ("raw", "versions"),
-    ("raw-same", "versions"),
-    ("raw-registry", "versions"),
-    # The registry has neither the id nor the subject, so the values look like longs. A consumer fails on them.
-    ("raw-seed", "eight-bytes"),
+    # These dumps have no fingerprints. The id stands for another version of the right subject, which decodes the bytes
+    # too. A restore into the source's own registry looks exactly the same.
+    ("bare", "versions"),
+    # The id is of another topic's subject, and the target topic has none. Dead letters look the same, so it only warns.
+    ("bare", "eight-bytes"),
+    ("bare", "unregistered"),
 }
-"""The routes and cases that change the meaning without a warning."""
+"""The routes and cases that change the meaning, because klamm cannot know."""
 
 
 def _registry(cluster: Cluster) -> Any:
@@ -244,20 +242,25 @@ class Judge:
             values.setdefault(key, []).append(_meaning(registry, message, "value", case.value))
         return values
 
-    def compare(self, name: str, cluster: Cluster, topic: str, said: str) -> Verdict:
+    def compare(self, name: str, cluster: Cluster, topic: str, refusal: str) -> Verdict:
         case = CASES[name]
+        is_unchanged = all(each.value() == b"outdated" for each in _messages(cluster, topic))
         if case.age_ms:
             cluster.advance("10m")  # retention runs every five minutes
         expected, arrived = self._newest(self.source, name, case), self._newest(cluster, topic, case)
         assert len(expected) == _KEYS and "unreadable" not in str(expected), expected
         is_same = arrived in (expected, {key: values[-1:] for key, values in expected.items()})
-        return Verdict(is_same, said)
+        return Verdict(is_same, refusal, is_unchanged)
 
     # -- ways out
 
     def raw(self, name: str) -> str:
         done = klamm("consume", name, "--exit", "--json", "-b", self.source.bootstrap_servers)
         return done.out
+
+    def raw_without_fingerprints(self, name: str) -> str:
+        """Return the dump of a cluster whose registry klamm does not know."""
+        return klamm("consume", name, "--exit", "--json", "--registry=", "-b", self.source.bootstrap_servers).out
 
     def decoded(self, name: str) -> str:
         options = "-b", self.source.bootstrap_servers, "-r", self.source.registry_url
@@ -284,48 +287,48 @@ class Judge:
             options = options.replace("--value-schema latest", "")
         words = options.replace("URL", self.target.registry_url).split()
         done = klamm("produce", topic, "--json", "-b", self.target.bootstrap_servers, *words, stdin=text)
-        return self.compare(name, self.target, topic, done.err)
+        return self.compare(name, self.target, topic, done.err if done.status else "")
 
     def seed(self, name: str, way_out: str) -> Verdict:
         text = getattr(self, way_out)(name)
         (self.folder / "seed").write_text(text, encoding="utf-8")
-        handler = logging.StreamHandler(log := StringIO())
-        handler.setLevel(logging.WARNING)
-        logging.getLogger("klamm").addHandler(handler)
         try:
             with Cluster(seed=self.folder / "seed", registry=True) as seeded:
-                return self.compare(name, seeded, name, log.getvalue())
+                return self.compare(name, seeded, name, "")
         except ClusterError as error:
-            return Verdict(False, str(error))
-        finally:
-            logging.getLogger("klamm").removeHandler(handler)
+            return Verdict(is_same=False, refusal=str(error), is_unchanged=True)
 
     def copy(self, name: str, options: str) -> Verdict:
         topic = self.new_target(self.source, name)
         done = klamm("copy", name, topic, "-b", self.source.bootstrap_servers, *options.split())
-        return self.compare(name, self.source, topic, done.err)
+        return self.compare(name, self.source, topic, done.err if done.status else "")
 
     def console_copy(self, name: str) -> Verdict:
         topic = self.new_target(self.source, name)
-        result = Console({"console": self.source.console_url}).post("records/copy", topic=name, to=topic, dry_run=False)
-        return self.compare(name, self.source, topic, " ".join(result["warnings"]))
+        return self.compare(name, self.source, topic, self._post("records/copy", topic=name, to=topic, dry_run=False))
+
+    def _post(self, route: str, **fields: Any) -> str:
+        """Send a request to the source's console, and return its error or ""."""
+        console = Console({"console": self.source.console_url})
+        response = console.ask(f"/api/{route}", json.dumps(fields).encode(), Content_Type="application/json")
+        return response.json.get("error") or ""
 
     def console_produce(self, name: str) -> Verdict:
         """Enter each record in the console of the same cluster, from the oldest to the newest."""
-        topic, said = self.new_target(self.source, name), []
-        console = Console({"console": self.source.console_url})
+        topic, refusal = self.new_target(self.source, name), ""
         for each in sorted(_messages(self.source, name), key=lambda each: each.timestamp()[1]):
             fields = {part: {"format": "hex", "text": getattr(each, part)().hex()} for part in ("key", "value")}
             headers = [[header, {"format": "hex", "text": data.hex()}] for header, data in each.headers() or ()]
-            result = console.post("records", topic=topic, timestamp=each.timestamp()[1], headers=headers, **fields)
-            said += result.get("warnings", ())
-        return self.compare(name, self.source, topic, " ".join(said))
+            if refusal := self._post("records", topic=topic, timestamp=each.timestamp()[1], headers=headers, **fields):
+                break
+        return self.compare(name, self.source, topic, refusal)
 
 
 ROUTES: dict[str, Callable[[Judge, str], Verdict]] = {
     "raw": lambda judge, name: judge.produce(name, "raw", ""),
     "raw-same": lambda judge, name: judge.produce(name, "raw", "--partitioner same"),
     "raw-registry": lambda judge, name: judge.produce(name, "raw", "-r URL --partitioner auto"),
+    "bare": lambda judge, name: judge.produce(name, "raw_without_fingerprints", ""),
     "decoded": lambda judge, name: judge.produce(name, "decoded", "-r URL"),
     "decoded-latest": lambda judge, name: judge.produce(name, "decoded", "-r URL --value-schema latest"),
     "earlier-dump": lambda judge, name: judge.produce(name, "decoded_without_fingerprints", "-r URL"),
