@@ -101,12 +101,7 @@ class LineProducer:
         """The lines that are not known to be stored."""
         return self._wanted.within(self._next_line).without(self._stored_later)
 
-    @property
-    def is_input_too_short(self) -> bool:
-        """Whether the lines so far leave a gap before the last wanted range, as 3 lines do for `7-`."""
-        return self._wanted.ranges[-1].start > self._next_line
-
-    def send(self, lines: list[bytes], before_sending: Callable[[], object] = lambda: None) -> None:
+    def send(self, lines: list[bytes]) -> None:
         """Produce the next lines of the input. Do not call it again after an error.
 
         If `parse` raises ValueError, the earlier lines are produced first, and then the error is re-raised. Raises
@@ -122,7 +117,6 @@ class LineProducer:
             except ValueError as error:
                 invalid, end = error, number
                 break
-        before_sending()
         self.signals.is_deferred = True
         self.in_doubt = list(records)
         self.has_sent = self.has_sent or bool(records)

@@ -130,8 +130,8 @@ def test_commands_find_the_brokers_registry(cluster, monkeypatch):
     assert klamm(*produce, stdin='{"id": 7}\n{"id": 8}').status == 0
     cluster.create_topic("copied")
     assert run("consume orders -e --filter value.id=7") == '{"id":7}\n'
-    assert "0 records sent" in run("copy orders copied --filter value.id=7", 1)
-    assert "1 record sent" in run("copy orders copied --filter value.id=7 -r auto")
+    assert "0 records sent" in run("copy orders copied --filter value.id=7 --registry=", 1)
+    assert "1 record sent" in run("copy orders copied --filter value.id=7")
     monkeypatch.setenv("KLAMM_REGISTRY", "auto")
     assert run("consume copied -e") == '{"id":7}\n'
     with Cluster() as other:

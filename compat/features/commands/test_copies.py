@@ -123,7 +123,7 @@ def test_an_edited_or_reversed_export_is_not_sent_silently(own):
     fill(own, "edits", [(b"\xff", b'{"n": 1}', HEADERS), (b"b", b"text", [])])
     exported = console_of(own).ask("/api/export?topic=edits&format=jsonl").body
     command = f"produce edited --json -b {own.bootstrap_servers}"
-    assert '"oldest first"' in run(command, exported, status=2).err
+    assert "--allow order" in run(command, exported, status=1).err
     exported = exported.splitlines()[1]
     run(command, exported.replace(b'"n": 1', b'"n": 2'))
     assert stored(own, "edited") == [(b"\xff", b'{"n":2}', HEADERS)]
@@ -146,7 +146,8 @@ def test_keys_return_to_their_partitions(cluster, setting, name, wrong):
     lines = run(f"consume dead-{name} --exit --json").out
     assert run(f"produce {name} --json --partitioner auto", lines).err == ""
     assert [stored(cluster, name, index) for index in range(3)] == [each * 3 for each in before]
-    assert "a key may be in two partitions" in run(f"produce {name} --json", lines).err
+    run(f"produce {name} --json", lines)
+    assert [stored(cluster, name, index) for index in range(3)] == [each * 4 for each in before]
 
 
 def test_filters_and_ranges(cluster):
@@ -169,16 +170,6 @@ def test_a_failure_says_what_was_sent(cluster):
         "small: 1 record sent, with the partitioner java",
         "to go on, repeat the command with --source-offsets 0:1-2 --partitioner java",
     ]
-
-
-def test_the_commands_name_the_registry_of_a_topic_with_a_schema(own, monkeypatch):
-    monkeypatch.setenv("KLAMM_BOOTSTRAP_SERVER", own.bootstrap_servers)
-    console_of(own).post("registry/subjects/typed-value/versions", schema=json.dumps(SCHEMA))
-    fill(own, "typed", RECORDS[:1] * 2)
-    printed = run("consume typed --exit --json")
-    assert printed.err.count(f"pass --registry {own.registry_url}") == 1
-    assert "--registry" not in run("produce typed --json", printed.out).err
-    assert run("produce typed", '{"id": 1}\n{"id": 2}').err.count(f"pass --registry {own.registry_url}") == 1
 
 
 @pytest.mark.skipif(os.name != "posix", reason="it needs a pseudo-terminal")

@@ -16,7 +16,7 @@ from klamm.console.records import export
 from klamm.console.records.producing import base64_or_null
 from klamm.console.records.record_scan import RecordScan, ScanQuery, read_record
 from klamm.console.records.tail import Tail
-from klamm.findings import AS_JSON, Allowed, Refusal, parse_kinds
+from klamm.findings import Refusal
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -102,16 +102,6 @@ def _copy_plan(parameters: Parameters) -> CopyPlan:
         is_dry_run=parameters.flag("dry_run"),
         source_offsets=_source_offsets(parameters),
     )
-
-
-def _allowed_in_copy(parameters: Parameters) -> Allowed:
-    names = parameters.get("allow", [])
-    if not isinstance(names, list) or not all(isinstance(name, str) for name in names):
-        raise ConsoleError(400, "allow must be a list of kinds of findings")
-    try:
-        return Allowed(parse_kinds(names, KINDS), AS_JSON)
-    except ValueError as error:
-        raise ConsoleError(400, str(error)) from None
 
 
 def _source_offsets(parameters: Parameters) -> dict[int, NumberSet] | None:
@@ -280,7 +270,7 @@ class Records:
         """
         cluster = self._cluster.for_user(parameters.request)
         decoders = self._decoders(parameters)
-        plan, allowed = _copy_plan(parameters), _allowed_in_copy(parameters)
+        plan, allowed = _copy_plan(parameters), parameters.allowed(KINDS)
         test = yield from parameters.filter(self._schemas)
         cluster.topic(plan.source, *plan.partitions)
         cluster.topic(plan.target)
