@@ -93,7 +93,7 @@ def test_keys_and_a_protobuf_message_with_an_import(cluster):
     key, value = prefix_of(cluster, "keyed-key"), prefix_of(cluster, "keyed-value") + b"\2\2"
     expected = [(key + b"\2\2a", value + b"\n\6\n\4Zo\xc3\xab"), (None, value), (key + b"\0", None)]
     assert [record[1:3] for record in stored(cluster, "keyed")] == expected
-    assert run("consume keyed -e -K |") == lines
+    assert run("consume keyed -e -K | --allow lossy-output") == lines
     run('produce keyed -k "a" --value-message A', '{"n": 1}')
     assert stored(cluster, "keyed")[-1][1:3] == (expected[0][0], value[:5] + b"\0\x08\1")
 
@@ -116,7 +116,7 @@ def test_a_copy_has_the_same_records(cluster):
     rows = [{"key": raw(value), "value": raw(value)} for value in values]
     rows.append({"value": raw(b"\2\2h"), "headers": {"__value_schema_id": raw(guid)}})
     run("produce source --json", "\n".join(map(json.dumps, rows)))
-    lines = run("consume source -e --json")
+    lines = klamm("consume", "source", "-e", "--json").out
     shown = [json.loads(line, parse_float=str) for line in lines.splitlines()]
     assert [row["value"] for row in shown[6:11]] == [
         None,
@@ -137,7 +137,7 @@ def test_a_copy_has_the_same_records(cluster):
     expected = [(price + b'{"price":2}', ()), (prefix_of(cluster, "copy-value") + b"\2h", ())]
     assert [record[2:] for record in stored(cluster, "edited")] == expected
     done = klamm("consume", "source", "-e")
-    assert (done.status, done.err.count("\n")) == (0, 1)
+    assert (done.status, done.err.count("\n")) == (1, 2)
     assert done.err.startswith("klamm: source-0, offset 14: the value is not decoded: ")
 
 

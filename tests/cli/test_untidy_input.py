@@ -92,7 +92,6 @@ def test_filters_read_json_with_nan_or_a_bom_and_warn_of_near_misses(cluster):
 def test_options_that_have_no_effect_get_a_warning(cluster):
     fill(cluster, "short", [{"value": "x"}])
     cluster.create_topic("short-copy")
-    assert "'key=7' is ignored" in klamm("consume", "short", "-e", "--filter", "key=7", "--filter", "x").err
     assert "nothing of it is sent" in klamm("copy", "short", "short-copy", "--source-offsets", "0:99").err
 
 

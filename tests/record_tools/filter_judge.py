@@ -12,6 +12,7 @@ from contextlib import redirect_stderr
 from typing import NamedTuple
 
 from klamm.cli.commands.filtering import selection_of
+from klamm.cli.connecting import report
 from klamm.client.reading import Consumed
 from klamm.kproto.records import Record
 from klamm.runtime.steps import run_to_completion
@@ -159,7 +160,7 @@ def selected(text, records):
     """Return the offsets that klamm selects, or None if it refuses the filter, and what it has said."""
     with redirect_stderr(io.StringIO()) as said:
         try:
-            selection = selection_of(text, None)
+            selection = selection_of([text], None, report)
             chosen = run_to_completion(selection.matching(records))
             selection.review(is_done=True)
         except ValueError as error:

@@ -102,7 +102,7 @@ def test_filters_see_the_fields(cluster, terms, offsets):
 def test_a_dump_gives_the_same_bytes_even_with_unknown_fields_and_broken_data(cluster):
     values = [*map(encoded, ORDERS), None, encoded('name: "tea"') + b"\x78\x01", b"\xff\xff"]
     cluster.produce("orders", values=values)
-    dump = run(f"consume orders -e --json {ORDER}", warning="field number 15 is not in shop.Order")
+    dump = run(f"consume orders -e --json {ORDER}", status=1, warning="field number 15 is not in shop.Order")
     run("produce other --json", dump, status=2, warning="--value-proto")
     run(f"produce other --json {ORDER}", dump, warning="field number 15")
     assert stored(cluster, "other") == values
@@ -125,7 +125,7 @@ def test_the_wrong_message_and_other_data_get_a_warning(cluster):
     cluster.produce("orders", encoded('name: "tea" total { cents: 5 }'))
     run("consume orders -e --value-proto shop.proto --value-message Id -I protos", warning="number 2 is not in shop.Id")
     cluster.produce("other", b"\xff\xff")
-    run(f"consume other -e {ORDER}", warning="offset 0: the value is not decoded")
+    run(f"consume other -e {ORDER}", status=1, warning="offset 0: the value is not decoded")
     run(f"copy other orders {ORDER} --filter value.name!=tea", status=1, warning="could not decode other-0, offset 0")
     assert len(stored(cluster, "orders")) == 1
 

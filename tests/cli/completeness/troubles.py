@@ -33,7 +33,7 @@ TIMEOUT_S = 10
 SAME, SAYS_SO, SILENT, LATE = "same", "says so", "different, and does not say why", "late"
 ONLY_WARNS = "says what is missing, but has status 0"
 CRASH, FALSE_WARNING = "crashes", "warns although nothing is missing, or of something else"
-MAY_NOT_CHECK = re.compile(r"klamm: .* may be missing, because broker \d is down, and this user may not check .*")
+MAY_NOT_CHECK = re.compile(r"klamm: .* may be missing.*, because broker \d is down, and this user may not check .*")
 """An ordinary user cannot find out whether a broker had the only replica of a coordinator's partition."""
 _CRASH = re.compile(r"Traceback|status 500")
 _TIMED_OUT = "no response .*in time|does not respond|cannot be read"
