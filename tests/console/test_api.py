@@ -64,7 +64,14 @@ def test_copies_that_are_only_together_too_large(console: Console) -> None:
 def test_records_from_both_ends_and_from_positions(console: Console) -> None:
     console.post("topics", name="ordered", partitions=3)
     for number in range(12):
-        console.post("records", topic="ordered", value=str(number), partition=number % 3, allow=["retention"], timestamp=1000 + number)
+        console.post(
+            "records",
+            topic="ordered",
+            value=str(number),
+            partition=number % 3,
+            allow=["retention"],
+            timestamp=1000 + number,
+        )
     numbers = [str(number) for number in range(12)]
     assert values(console.get("records", topic="ordered")) == numbers[::-1]
     assert values(console.get("records", topic="ordered", start="oldest")) == numbers
@@ -81,7 +88,14 @@ def test_records_of_many_partitions(console: Console) -> None:
     """The first page reads only the partitions that have its records."""
     console.post("topics", name="wide", partitions=60)
     for number in range(60):
-        console.post("records", topic="wide", value=str(number), partition=(7 * number) % 60, allow=["retention"], timestamp=1000 + number)
+        console.post(
+            "records",
+            topic="wide",
+            value=str(number),
+            partition=(7 * number) % 60,
+            allow=["retention"],
+            timestamp=1000 + number,
+        )
     assert values(console.get("records", topic="wide", limit=3)) == ["59", "58", "57"]
     assert values(console.get("records", topic="wide", limit=3, start="oldest")) == ["0", "1", "2"]
     assert values(console.get("records", topic="wide", limit=2, start="time:1030")) == ["30", "31"]

@@ -120,6 +120,16 @@ def test_a_record_is_sent_again_as_it_was(console: Console) -> None:
     assert [record["raw"] for record in stored(console, "unedited")] == [record["raw"] for record in originals] * 2
 
 
+def test_the_form_offers_the_way_out_of_a_refusal(console: Console) -> None:
+    console.post("topics", name="guarded")
+    registered(console, "guarded-value", "long")
+    body = {"topic": "guarded", "value": "tea", "timestamp": 1}
+    message = console.ask("/api/records", json.dumps(body).encode(), Content_Type="application/json").json["error"]
+    refusal, other = called("produce.js", "page.refusalOf", [[message, []], ["no such topic", []]])
+    assert "allow" not in refusal["problem"] and other["allow"] is None
+    assert console.post("records", **body, allow=refusal["allow"])["count"] == 1
+
+
 def test_an_edit_keeps_the_rest(console: Console) -> None:
     console.post("topics", name="edited")
     console.post("records", topic="edited", key="", value="a\r\nb", headers=[["h", b64(b"\0\0\0\1")]])

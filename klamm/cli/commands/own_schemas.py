@@ -59,7 +59,10 @@ class OwnSchemas:
     def json_line(self, one: Consumed) -> str:
         """Format a record with its raw bytes, and with the fingerprints by which another registry's ids are found."""
         line, record = to_json(one), one.record
-        for part, data in ("key", record.key), ("value", record.value):
+        key, value = record.key, record.value
+        if (not value or value[0]) and (not key or key[0]) and not record.headers:  # the usual case, for speed
+            return line
+        for part, data in ("key", key), ("value", value):
             if data is None or not (data[:1] == b"\0" or (record.headers and naming_header(part, record.headers))):
                 continue
             if field := self._fingerprint(one, part, data):

@@ -30,7 +30,7 @@ export function Produce({ parameters, from, cluster, onClose }) {
 }
 
 // A refusal ends with its way out, which the page offers as a button. `allowed`: the kinds that the request has allowed.
-function refusalOf(message, allowed) {
+export function refusalOf(message, allowed) {
   const kinds = [...message.matchAll(WAY_OUT)].map(([, kind]) => kind);
   return { problem: message.replace(WAY_OUT, ""), allow: kinds.length ? [...allowed, ...kinds] : null };
 }
@@ -63,7 +63,7 @@ function Form({ topic, record, schemas, cluster, notice }) {
         value=${draft.copies} onInput=${(event) => set({ copies: event.currentTarget.value })} /></label>
       ${body.copies > 1 && html`<small>{{n}} is replaced by each copy's number</small>`}
     </div>
-    <${Problem} text=${result.problem || sent?.warnings?.join(". ")} />
+    <${Problem} text=${result.problem} />
     <div class="actions">
       ${sent && html`<span class="done grow" role="status">
         ${sent.count > 1 ? `${plural(sent.count, "record")} sent, the last one` : "Sent"} to${" "}

@@ -53,7 +53,12 @@ def _schema_problem(plan: WritePlan, tag: SchemaTag, use: SchemaUse, target: Tar
         return Finding(Kind.UNCHECKED_SCHEMA, text) if target.is_registry_unknown and not is_usual else None
     found = target.registered[tag]
     # Without any of these, the data may be a test's bad record, or binary data that begins like an id.
-    is_meant = use.fingerprint or use.is_prevalent or tag.part in target.parts_with_subject or naming_header(tag.part, use.headers)
+    is_meant = (
+        use.fingerprint
+        or use.is_prevalent
+        or tag.part in target.parts_with_subject
+        or naming_header(tag.part, use.headers)
+    )
     kind = Kind.FOREIGN_SCHEMA if is_meant else Kind.UNCHECKED_SCHEMA
     if found is None:
         is_known_elsewhere = is_usual and not use.fingerprint

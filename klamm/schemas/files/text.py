@@ -16,9 +16,8 @@ _BYTES_MAX: Final = 16 * MIB
 """The largest request that klamm's registry can accept. By default, a registry stores schemas of up to 1 MiB."""
 _DEPTH_MAX: Final = 1000
 """The limit for nested brackets. The registry has lower limits, but takes seconds to parse a huge file first."""
-_WRAPPER_FIELDS: Final = frozenset(
-    ("schema", "schemaType", "type", "references", "subject", "version", "id", "guid", "metadata", "ruleSet", "ts", "deleted")
-)
+_REQUEST_FIELDS: Final = ("schema", "schemaType", "references", "metadata", "ruleSet")
+_WRAPPER_FIELDS: Final = frozenset((*_REQUEST_FIELDS, "subject", "version", "id", "guid", "ts", "deleted", "type"))
 """The fields of a registry's requests and responses, and of `klamm schemas show --json`."""
 _KINDS: Final = ("AVRO", "JSON", "PROTOBUF")
 
