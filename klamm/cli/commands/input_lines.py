@@ -130,7 +130,10 @@ def _check_options(args: argparse.Namespace, own: OwnRegistry) -> bool:
 
 
 def _selects_schema(row: Any) -> bool:
-    return isinstance(row, dict) and any(row.get(f"{part}_schema") not in (None, "none") for part in PARTS)
+    """Return whether a line names a registry's schema. Protobuf from a .proto file only names its message."""
+    choices = [row.get(f"{part}_schema") for part in PARTS] if isinstance(row, dict) else []
+    is_from_file = [isinstance(each, dict) and each.keys() - {"base64"} == {"message"} for each in choices]
+    return any(each not in (None, "none") and not plain for each, plain in zip(choices, is_from_file, strict=True))
 
 
 def _has_schemas(row: Any) -> bool:
