@@ -31,6 +31,7 @@ COPY container/server.properties /etc/kafka/kafka.properties
 COPY container/server.properties /opt/kafka/config/
 COPY container/server.properties /opt/kafka/config/kraft/
 ENV PATH=/opt/klamm/bin:/opt/kafka/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin PYTHONDONTWRITEBYTECODE=1
+ENV KLAMM_IN_CONTAINER=1
 # Start scripts and people write to the folders of the other images, and a new volume takes over the owner of its folder.
 # OpenShift chooses any user, of group 0.
 RUN useradd --uid 1000 --gid 0 --create-home --shell /bin/bash appuser \

@@ -16,6 +16,7 @@ from klamm.metadata.scram_arguments import parse_credential
 from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.formatting import Formatted, format_directories, parse_initial_controllers
+from klamm.system.privacy import ignoring_new
 
 _EPILOG = """\
 Nodes format their directories when they first start. Use this command to choose the cluster id, the voters
@@ -100,12 +101,13 @@ def format_node(args: argparse.Namespace) -> tuple[BrokerConfig, Formatted]:
         voters = parse_initial_controllers(args.initial_controllers, config.listeners.controller_names[0])
         if config.is_controller and voters.voter(config.node_id) is None:
             raise ValueError(f"node {config.node_id} is a controller: add it to --initial-controllers")
-    return config, format_directories(
-        config,
-        RealDisk(),
-        cluster_id=args.cluster_id or config.cluster_id,
-        is_standalone=config.is_controller and not args.no_initial_controllers,
-        initial_voters=voters,
-        feature_levels=spec_of(args, ClusterSpec()).feature_levels(),
-        more_records=tuple(parse_credential(text, SystemEntropy().uuid) for text in args.add_scram),
-    )
+    with ignoring_new(config.log_dirs):
+        return config, format_directories(
+            config,
+            RealDisk(),
+            cluster_id=args.cluster_id or config.cluster_id,
+            is_standalone=config.is_controller and not args.no_initial_controllers,
+            initial_voters=voters,
+            feature_levels=spec_of(args, ClusterSpec()).feature_levels(),
+            more_records=tuple(parse_credential(text, SystemEntropy().uuid) for text in args.add_scram),
+        )

@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import gc
 import json
+import os
 import sys
 from collections.abc import Callable, Coroutine
 from typing import IO, TYPE_CHECKING
@@ -232,11 +233,14 @@ async def _run_proxy(
     from klamm.runtime.clock import SystemClock
     from klamm.runtime.entropy import SeededEntropy, SystemEntropy
     from klamm.runtime.network import TcpNetwork, TlsClientNetwork
+    from klamm.system.privacy import close_to_others
 
     loop = asyncio.get_running_loop()
     clock, names = SystemClock(loop), TopicNames()
     with contextlib.ExitStack() as files:
         record = files.enter_context(open(args.record, "w", encoding="utf-8")) if args.record else None
+        if record is not None and args.record_secrets and os.path.isfile(args.record):
+            close_to_others(args.record)
         entropy = SystemEntropy() if args.seed is None else SeededEntropy(args.seed)
         faults = Faults(rules, entropy, names) if rules else None
         proxy = Proxy(

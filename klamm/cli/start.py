@@ -257,16 +257,13 @@ async def _run(args: argparse.Namespace) -> int:
             f"{_STOP_ON_CLOSE}: the standard input must be a pipe that the program that starts klamm keeps open"
         )
     spec = read_spec(args)
-    if args.memory and args.data_dir:
-        log.warning("--data-dir is ignored with --memory: all data is lost when klamm stops")
-        spec = spec._replace(data_dir=None)
     if spec.faults and spec.control is False:
         from klamm.faults.rules import broker_rules
 
         spec.check()
         broker_rules(spec.faults, can_release=False)
-    if spec.secure is None and spec.secure_dir != DEFAULT_SECURE_DIR:
-        log.warning("--secure-dir is ignored without --secure: the broker is not protected")
+    if spec.secure is None and (args.secure_dir or spec.secure_dir != DEFAULT_SECURE_DIR):
+        raise ValueError("--secure-dir alone does not protect the broker: add --secure, such as --secure tls")
     run_nodes = _run_node if spec.brokers is None else _run_cluster
     if not args.ready_file:
         return await run_nodes(args, spec)
@@ -334,15 +331,18 @@ def describe_clients(preset: Preset, bootstrap: str, spec: ClusterSpec) -> str:
     from pathlib import Path
 
     from klamm.launch.own_files import has_other_data
-    from klamm.presets.secure_folder import write_private
+    from klamm.presets.passwords import PUBLISHED, USER
+    from klamm.presets.secure_folder import prepare_folder, write_private
     from klamm.presets.snippets import is_generated, properties, snippets
 
     file, host = Path(spec.secure_dir).absolute() / "client.properties", advertised_host(spec.host or DEFAULT_HOST)
-    if has_other_data(str(file), lambda data: is_generated(data.decode("latin-1"), host)):
+    shown = preset if preset.passwords is PUBLISHED else preset._replace(passwords={USER: "PASSWORD"})
+    if has_other_data(str(file), lambda data: is_generated(data.decode("latin-1"), host, preset.passwords)):
         log.warning("%s is not updated: klamm has not written it, or it was edited. Remove it to get a new one", file)
-        return snippets(preset, bootstrap)
+        return snippets(shown, bootstrap)
+    prepare_folder(file.parent)
     write_private(file, properties(preset, bootstrap).encode())
-    return f"{snippets(preset, bootstrap)}\n\nThe first is also in {file}"
+    return f"{snippets(shown, bootstrap)}\n\nThe first is also in {file}"
 
 
 def _show_progress(done: int, total: int) -> None:

@@ -30,7 +30,8 @@ from klamm.kproto.messages.init_producer_id import InitProducerIdRequest
 from klamm.kproto.messages.list_config_resources import ListConfigResourcesRequest
 from klamm.kproto.messages.list_transactions import ListTransactionsRequest
 from klamm.metadata.scram_keys import ITERATIONS_MIN
-from klamm.presets.preset import SCRAM_MECHANISM, USERS
+from klamm.presets.passwords import PUBLISHED
+from klamm.presets.preset import SCRAM_MECHANISM
 from klamm.runtime.entropy import SystemEntropy
 from klamm.tuples import NamedTuple
 
@@ -243,7 +244,7 @@ def _restore_loggers(broker_id: int, wanted: Mapping[str, str | None]) -> Operat
 
 
 def _create_users() -> Operation[None]:
-    for name, password in USERS.items():
+    for name, password in PUBLISHED.items():
         yield from users.set_password(name, SCRAM_MECHANISM, password.encode(), SystemEntropy().uuid(), ITERATIONS_MIN)
 
 

@@ -20,6 +20,7 @@ from klamm.server.config.listeners import ADVERTISED, CONTROLLER_NAMES, LISTENER
 from klamm.server.config.sources.client_listener import advertised_host
 from klamm.server.config.values import split_list
 from klamm.system.addresses import Address, address_text, parse_address
+from klamm.system.privacy import ignoring_new
 from klamm.system.properties import escape_for_java
 from klamm.system.text_files import read_limited
 
@@ -81,7 +82,8 @@ def write(target: TargetCluster, options: HandOverOptions, old_servers: Iterable
         "old_controllers": target.old_controllers,
         "old_servers": sorted(set(old_servers)),
     }
-    options.directory.mkdir(parents=True, exist_ok=True)
+    with ignoring_new([options.directory]):
+        options.directory.mkdir(parents=True, exist_ok=True)
     # The first index claims the directory. The nodes only exist once the second index lists them.
     _write_index(options, index | {"nodes": []})
     for node in target.nodes:
@@ -96,7 +98,7 @@ def read(options: HandOverOptions, cluster_id: str | None) -> list[NewNode]:
     Raises ValueError or OSError.
     """
     if not os.path.lexists(options.directory) or (
-        options.directory.is_dir() and set(os.listdir(options.directory)) <= {f"{_INDEX}.tmp"}
+        options.directory.is_dir() and set(os.listdir(options.directory)) <= {f"{_INDEX}.tmp", ".gitignore"}
     ):
         return []
     index = _index(options)

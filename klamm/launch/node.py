@@ -209,9 +209,13 @@ class NodeInProcess:
         """
         plan = self.plan
         if plan.has_scram_users and plan.node_id == 1 and node.config.is_broker:
-            from klamm.presets.users import create_users
+            from klamm.presets.passwords import PUBLISHED, passwords_from
+            from klamm.presets.users import create_users, set_passwords
 
-            await create_users(node.broker, None if plan.in_memory else plan.cluster_dir or node.config.log_dirs[0])
+            if (passwords := passwords_from(plan.environ)) is not PUBLISHED:
+                await set_passwords(node.broker, passwords)
+            else:
+                await create_users(node.broker, None if plan.in_memory else plan.cluster_dir or node.config.log_dirs[0])
         if plan.replaces_voter:
             # The cluster is only ready once it could survive losing another disk.
             log.warning("node %d has lost its data: it replaces its former voter in the quorum", node.node_id)

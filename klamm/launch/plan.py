@@ -20,6 +20,7 @@ from klamm.launch.spec import DEFAULT_DATA_DIR, SHARED, ClusterSpec, check_ports
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.metadata.storage_format import StorageError
 from klamm.runtime.entropy import SystemEntropy
+from klamm.server.config.authorizer_settings import SUPER_USERS
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.sources.environment import CREATE_TOPICS, cluster_id_from, settings_from, with_file_contents
 from klamm.server.config.sources.profiles import DEFAULT_HOST, DEFAULT_PORT
@@ -128,9 +129,10 @@ class NodePlan(NamedTuple):
             exists=None if self.in_memory else os.path.exists,
         )
         if self.has_scram_users:
-            from klamm.presets.preset import SCRAM_MECHANISM, USERS
+            from klamm.presets.passwords import passwords_from
+            from klamm.presets.preset import SCRAM_MECHANISM
 
-            own = {(SCRAM_MECHANISM, name): password for name, password in USERS.items()}
+            own = {(SCRAM_MECHANISM, name): password for name, password in passwords_from(environ).items()}
             config.scram_users = {**own, **config.scram_users}
         return config
 
@@ -147,6 +149,14 @@ class ClusterPlan(NamedTuple):
     preset: Preset | None = None
     open_directory: Callable[[], AbstractContextManager[None]] = nullcontext
     seed: Seed | None = None
+
+    @property
+    def data_directories(self) -> Sequence[str]:
+        """The directories that the nodes write to, if any. Raises ConfigError or OSError."""
+        node = self.nodes[0]
+        if node.in_memory:
+            return []
+        return [path] if (path := node.cluster_dir or node.log_dir) else node.config().log_dirs
 
 
 def plan_cluster(
@@ -172,7 +182,7 @@ def plan_cluster(
     if spec.skip_unsupported:
         from klamm.launch.skipped_settings import supported_settings
 
-        spec = spec._replace(settings=supported_settings(spec.settings, spec.listeners))
+        spec = spec._replace(settings=supported_settings(spec))
     properties = _read_properties(spec.config_file) if spec.config_file else []
     common = NodePlan(
         spec.profile,
@@ -494,10 +504,16 @@ def _preset(spec: ClusterSpec, node: NodePlan, host: str, port: int) -> Preset |
         return None
     from pathlib import Path
 
+    from klamm.launch.exposure import judge_passwords
+    from klamm.presets.passwords import passwords_from
     from klamm.presets.preset import parse_kinds, preset
 
-    chosen = preset(parse_kinds(spec.secure), Path(spec.secure_dir).absolute(), host, port)
+    kinds, passwords = parse_kinds(spec.secure), passwords_from(node.environ)
+    spec.allowed.enforce(judge_passwords(kinds, passwords, host, node.overrides, node.environ))
+    chosen = preset(kinds, Path(spec.secure_dir).absolute(), host, port, passwords)
     user_settings = _user_settings(node.properties or (), node.environ, {})
+    if (own := chosen.settings.get(SUPER_USERS)) and (given := user_settings.pop(SUPER_USERS, "").strip()):
+        chosen.settings[SUPER_USERS] = f"{own};{given}"
     replaced = {name for name, text in chosen.settings.items() if user_settings.get(name, text).strip() != text}
     if names := sorted(replaced - {"listeners", *node.overrides}):
         log.warning("--secure replaces %s from the settings file or the variables; --override wins", ", ".join(names))

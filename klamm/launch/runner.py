@@ -17,6 +17,7 @@ from klamm.log.disk.log_dir import LogDirError
 from klamm.metadata.storage_format import StorageError
 from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.system.collector import collect_periodically, collector_paused
+from klamm.system.privacy import ignoring_new
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlledCluster, NodePlans
@@ -78,12 +79,19 @@ class Runner:
 
     async def start(self) -> None:
         """Start all nodes, and wait until they serve. Raises one of `START_ERRORS`."""
+        with ignoring_new(self.plan.data_directories):
+            await self._start_nodes()
+        if self._has_controls or self.plan.seed is not None or (self.plan.spec.faults and len(self.nodes) > 1):
+            await self._take_control()
+
+    async def _start_nodes(self) -> None:
         if self.preset is not None and self.preset.mechanism == "OAUTHBEARER":
             from pathlib import Path
 
             from klamm.presets.users import start_issuer
 
-            issuer = await start_issuer(Path(self.plan.spec.secure_dir).absolute(), self.plan.spec.host or DEFAULT_HOST)
+            folder, host = Path(self.plan.spec.secure_dir).absolute(), self.plan.spec.host or DEFAULT_HOST
+            issuer = await start_issuer(folder, host, self.preset.passwords)
             self._resources.push_async_callback(issuer.close)
             self.preset, issuer.on_refusal = self.preset._replace(token_url=issuer.url), self._issuer_refused
         self._resources.enter_context(self.plan.open_directory())
@@ -107,8 +115,6 @@ class Runner:
             for start in starts:
                 start.cancel()
             await asyncio.gather(*starts, return_exceptions=True)
-        if self._has_controls or self.plan.seed is not None or (self.plan.spec.faults and len(self.nodes) > 1):
-            await self._take_control()
 
     async def _take_control(self) -> None:
         from klamm.launch.control_setup import open_port, take_control

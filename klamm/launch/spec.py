@@ -87,7 +87,7 @@ class ClusterSpec(NamedTuple):
     listeners: Sequence[str] = ()
     """Each broker's value for the setting `listeners`. The first listener is the one for `bootstrap_servers`."""
     skip_unsupported: bool = False
-    """Whether unknown names and unavailable Java classes in `settings` are ignored with a warning."""
+    """Whether unknown names in `settings` are ignored with a warning, and unavailable classes if that is allowed."""
     groups: Sequence[str | Mapping[str, Any]] = ()
     """The groups to create at startup, such as "workers:share", or as mappings with a name, type and config."""
     allow: Sequence[str] = ()

@@ -83,6 +83,7 @@ def read_log(storage: Storage, settings: MetadataSettings, log_dirs: LogDirs, hi
     if not has_metadata(directory) and (refusal := _empty_log_refusal(storage, settings, log_dirs, directory)):
         raise StorageError(_from_zookeeper(directory, refusal) if storage.is_from_zookeeper else refusal)
     log = log_dirs.open_metadata_log(metadata_log_config(settings.segment_bytes, settings.segment_ms), directory)
+    log_dirs.disk.close_to_others(log.directory)  # settings in the log can have passwords
     try:
         replayed = replay_log(log, log_dirs.disk, history, storage.node_id, storage.directory_id)
     except (OSError, KafkaError) as error:

@@ -269,10 +269,12 @@ def _write_quorum(metadata_dir: LogDir, voters: VoterSet | None, options: Format
         raise StorageError(f"{features.KRAFT_VERSION}=0 requires static voters: set controller.quorum.voters")
     directory = f"{metadata_dir.path}/{METADATA_PARTITION_DIR}"
     disk.make_directory(directory)
+    disk.close_to_others(directory)
     partition_metadata.write_topic_id(disk, f"{directory}/{partition_metadata.FILE}", METADATA_TOPIC_ID)
     in_snapshot = level >= features.BOOTSTRAP_SNAPSHOTS_SINCE
     if not in_snapshot:  # releases before 4.4 read the records from this file
         disk.write_atomic(f"{metadata_dir.path}/{BOOTSTRAP_FILE}", encode_snapshot(rows, level, timestamp_ms=now_ms))
+        disk.protect(f"{metadata_dir.path}/{BOOTSTRAP_FILE}")  # it can have users' credentials
     if in_snapshot or voters is not None:
         snapshot = encode_snapshot(
             rows if in_snapshot else [],

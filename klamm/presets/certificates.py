@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from klamm.kproto.request import LOOPBACK
-from klamm.presets.secure_folder import refuse_foreign, write_private
+from klamm.presets.secure_folder import move_secret, prepare_folder, refuse_foreign, secret_path, write_private
 from klamm.runtime.clock import StoppedClock
 from klamm.server.config.sources.client_listener import advertised_host
 from klamm.system.file_locks import locked
@@ -35,6 +35,7 @@ _EXPIRED_FOR: Final = datetime.timedelta(hours=-12)
 """The remaining validity of an expired certificate. A client whose clock is somewhat behind must reject it too."""
 _AUTHORITY: Final = "klamm test CA"
 _AUTHORITY_KEY: Final = "klamm-ca.key"
+_SERVER: Final = "server.pem"
 _LOCK: Final = "klamm-ca.lock"
 _HOSTS: Final = ("localhost", "127.0.0.1", "::1", "klamm", "kafka", "broker", "host.docker.internal")
 """The host names in every broker certificate: localhost, and names that are common in container networks."""
@@ -54,8 +55,12 @@ class CertificateFiles(NamedTuple):
 
     @classmethod
     def of(cls, folder: Path) -> CertificateFiles:
-        names = "ca.pem", "server.pem", "client.pem", "client.key", "truststore.p12", "client.p12"
-        return cls(*(folder / name for name in names))
+        for_clients = "client.pem", "client.key", "truststore.p12", "client.p12"
+        return cls(folder / "ca.pem", secret_path(folder, _SERVER), *(folder / name for name in for_clients))
+
+    @property
+    def authority_key(self) -> Path:
+        return secret_path(self.authority.parent, _AUTHORITY_KEY)
 
 
 class RotatedCertificate(NamedTuple):
@@ -91,6 +96,11 @@ def certificates(folder: Path, host: str, user: str, *others: str) -> Certificat
     files = CertificateFiles.of(folder)
     # The first check takes no lock, because the folder may be read-only or the user's own.
     planned = _renewal(files, host, user, others) if any(path.exists() for path in files) else None
+    for name in (_AUTHORITY_KEY, _SERVER):
+        if _issued_by_klamm(folder / name):
+            # The settings that a hand-over has written for Kafka's nodes name the broker's certificate.
+            move_secret(folder, name, leaves_link=name == _SERVER)
+    files = CertificateFiles.of(folder)
     if planned is None or planned.contents:
         try:
             _renew(files, host, user, others)
@@ -107,7 +117,8 @@ def certificates(folder: Path, host: str, user: str, *others: str) -> Certificat
 
 def _renew(files: CertificateFiles, host: str, user: str, others: Sequence[str]) -> None:
     folder = files.authority.parent
-    folder.mkdir(parents=True, exist_ok=True)
+    prepare_folder(folder)
+    folder.mkdir(parents=True, exist_ok=True)  # to report why that has failed
     with locked(folder / _LOCK):
         renewal = _renewal(files, host, user, others)  # another node may have renewed the files in the meantime
         for path, content in renewal.contents.items():
@@ -144,7 +155,7 @@ def rotated_certificate(files: CertificateFiles, *, is_expired: bool) -> Rotated
     if authority is None or authority.key is None or not _issued_by_klamm(files.server):
         raise ValueError(
             f"{files.authority.parent} lacks {_AUTHORITY_KEY}, the key of its CA. "
-            f"Delete {files.server.name} there and restart: the cluster then gets a new CA"
+            f"Delete {files.server} and restart: the cluster then gets a new CA"
         )
     issued = _certificate("localhost", authority, _hosts_in(files.server), _EXPIRED_FOR if is_expired else _VALID_FOR)
     certificate = issued.certificate
@@ -174,7 +185,7 @@ def _renewal(files: CertificateFiles, host: str, user: str, others: Sequence[str
     cause = _replacement_cause(files, authority, lacking)
     contents = {}
     if authority is None or cause:
-        key_file = files.authority.with_name(_AUTHORITY_KEY)
+        key_file = files.authority_key
         is_own_key = bool(_issued_by_klamm(key_file)) or (authority is not None and authority.key is not None)
         authority = _certificate(_AUTHORITY, None, [], _AUTHORITY_VALID_FOR)
         if is_own_key or not os.path.lexists(key_file):
@@ -244,7 +255,7 @@ def _stored_authority(files: CertificateFiles) -> _Pair | None:
     `ca.pem` can also have another cluster's CA. The one that has issued the broker's certificate is preferred, and then
     the one whose key is stored.
     """
-    key_file = files.authority.with_name(_AUTHORITY_KEY)
+    key_file = files.authority_key
     for path in (files.authority, files.trust_store, files.client_store, key_file):
         found = [_Pair(_key_of(each, key_file), each) for each in _issued_by_klamm(path) if each.subject == each.issuer]
         if found:

@@ -9,7 +9,8 @@ from typing import Final
 
 from klamm.kproto.request import ANONYMOUS
 from klamm.presets.certificates import CertificateFiles, certificates
-from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
+from klamm.presets.passwords import PUBLISHED, USER
+from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER, SUPER_USERS
 from klamm.server.config.listener_settings import AWS_MSK_IAM, OAUTHBEARER, jaas_config
 from klamm.server.config.sources.profiles import CONTROLLER
 from klamm.server.config.values import ConfigError
@@ -22,10 +23,6 @@ log = logging.getLogger(__name__)
 TLS, CLIENT_TLS, PLAIN, SCRAM, OAUTH, IAM, ACL = "tls", "mtls", "plain", "scram", "oauth", "iam", "acl"
 KINDS: Final = (TLS, CLIENT_TLS, PLAIN, SCRAM, OAUTH, IAM, ACL)
 _LOGINS: Final = (PLAIN, SCRAM, OAUTH, IAM)
-USER: Final = "admin"
-"""The super user."""
-USERS: Final = {USER: "admin-secret", "alice": "alice-secret", "bob": "bob-secret"}
-"""The test users and their passwords."""
 _VALIDATOR: Final = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler"
 INTERNAL: Final = "INTERNAL"
 SCRAM_MECHANISM: Final = "SCRAM-SHA-512"
@@ -44,10 +41,11 @@ class Preset(NamedTuple):
     has_client_certificate: bool
     token_url: str = ""
     """The OAuth token endpoint, set once the token issuer is running."""
+    passwords: Mapping[str, str] = PUBLISHED
 
     @property
     def has_scram_users(self) -> bool:
-        """Whether SCRAM credentials for USERS must be written to the metadata log."""
+        """Whether SCRAM credentials for the users must be written to the metadata log."""
         return self.mechanism == SCRAM_MECHANISM
 
     @property
@@ -72,13 +70,13 @@ def with_node_listeners(
     return settings | only_for_nodes([INTERNAL, CONTROLLER], secret, given)
 
 
-def login_settings(protocol: str, mechanism: str) -> dict[str, str]:
+def login_settings(protocol: str, mechanism: str, passwords: Mapping[str, str]) -> dict[str, str]:
     """Return the JAAS settings of the client listener."""
-    prefix, users = f"listener.name.{protocol.lower()}", {f"user_{name}": secret for name, secret in USERS.items()}
+    prefix, users = f"listener.name.{protocol.lower()}", {f"user_{name}": word for name, word in passwords.items()}
     if mechanism == AWS_MSK_IAM:
         return {f"{prefix}.{each.lower()}.sasl.jaas.config": jaas_config(mechanism, users) for each in _IAM_MECHANISMS}
     # Kafka's OAUTHBEARER login module would treat any option as part of a token.
-    options = {} if mechanism == MECHANISMS[OAUTH] else {"username": USER, "password": USERS[USER]}
+    options = {} if mechanism == MECHANISMS[OAUTH] else {"username": USER, "password": passwords[USER]}
     if mechanism == MECHANISMS[PLAIN]:
         options |= users
     return {f"{prefix}.{mechanism.lower()}.sasl.jaas.config": jaas_config(mechanism, options)}
@@ -92,7 +90,14 @@ def parse_kinds(text: str) -> list[str]:
     return kinds
 
 
-def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset:
+def relies_on_passwords(kinds: Collection[str]) -> bool:
+    """Return whether a user's password is all that a client needs to log in."""
+    return CLIENT_TLS not in kinds and any(kind in _LOGINS for kind in kinds)
+
+
+def preset(
+    kinds: Collection[str], folder: Path, host: str, port: int, passwords: Mapping[str, str] = PUBLISHED
+) -> Preset:
     """Build the preset for the given kinds, creating the certificates and keys that it needs in `folder`."""
     login = next((kind for kind in _LOGINS if kind in kinds), None)
     is_encrypted = TLS in kinds or CLIENT_TLS in kinds
@@ -100,7 +105,7 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
     settings = {"listeners": f"{protocol}://{address_text(host, port)}"}
     files = None
     if is_encrypted:
-        files = certificates(folder, host, *USERS)
+        files = certificates(folder, host, *PUBLISHED)
         settings |= {
             "ssl.keystore.type": "PEM",
             "ssl.keystore.location": str(files.server),
@@ -113,7 +118,7 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
             settings[f"listener.name.{protocol.lower()}.ssl.client.auth" if login else "ssl.client.auth"] = "required"
     if login is not None:
         enabled = ",".join(_IAM_MECHANISMS) if login == IAM else MECHANISMS[login]
-        settings |= {"sasl.enabled.mechanisms": enabled, **login_settings(protocol, MECHANISMS[login])}
+        settings |= {"sasl.enabled.mechanisms": enabled, **login_settings(protocol, MECHANISMS[login], passwords)}
     if login == OAUTH:
         from klamm.presets.token_issuer import AUDIENCE, ISSUER, key_set
 
@@ -127,5 +132,5 @@ def preset(kinds: Collection[str], folder: Path, host: str, port: int) -> Preset
         known = f"User:{USER}" if login or CLIENT_TLS in kinds else ANONYMOUS
         if known == ANONYMOUS:
             log.warning("acl refuses nothing without mtls, plain, scram, oauth or iam: all clients are one super user")
-        settings |= {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": known}
-    return Preset(protocol, MECHANISMS.get(login or "", ""), settings, files, CLIENT_TLS in kinds)
+        settings |= {"authorizer.class.name": STANDARD_AUTHORIZER, SUPER_USERS: known}
+    return Preset(protocol, MECHANISMS.get(login or "", ""), settings, files, CLIENT_TLS in kinds, passwords=passwords)

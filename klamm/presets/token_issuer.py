@@ -13,7 +13,7 @@ from urllib.parse import parse_qsl, unquote
 from klamm.http.message import Response
 from klamm.http.server import HttpServer
 from klamm.kproto.request import LOOPBACK
-from klamm.presets.secure_folder import refuse_foreign, write_private
+from klamm.presets.secure_folder import move_secret, prepare_folder, refuse_foreign, secret_path, write_private
 from klamm.server.config.sources.client_listener import advertised_host
 from klamm.system.addresses import address_text
 from klamm.system.text_files import read_limited
@@ -29,6 +29,7 @@ PORT: Final = 8083
 """The issuer's fixed port when it listens on a non-loopback address."""
 _JSON: Final = "application/json"
 _LIFETIME_S: Final = 3600
+_KEY_FILE: Final = "issuer.key"
 _KEY_ID: Final = "klamm-test"
 
 
@@ -41,14 +42,18 @@ def key_set(folder: Path) -> Path:
     from cryptography.hazmat.primitives.asymmetric import ec
     from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-    public, private = folder / "issuer.json", folder / "issuer.key"
+    public = folder / "issuer.json"
+    is_own = public.exists() and f'"{_KEY_ID}"'.encode() in read_limited(public)
+    if is_own:
+        move_secret(folder, _KEY_FILE)
+    private = secret_path(folder, _KEY_FILE)
     if not (public.exists() and private.exists()):
         # A private key without its JWKS file cannot be identified as klamm's.
         refuse_foreign([private] if private.exists() else [])
-        refuse_foreign([public] if public.exists() and f'"{_KEY_ID}"'.encode() not in read_limited(public) else [])
+        refuse_foreign([public] if public.exists() and not is_own else [])
         key = ec.generate_private_key(ec.SECP256R1())
         row = json.loads(jwt.algorithms.ECAlgorithm.to_jwk(key.public_key()))
-        public.parent.mkdir(parents=True, exist_ok=True)
+        prepare_folder(folder)
         public.write_text(json.dumps({"keys": [{**row, "kid": _KEY_ID, "alg": "ES256", "use": "sig"}]}))
         write_private(private, key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
     return public
@@ -59,7 +64,7 @@ class TokenIssuer:
 
     def __init__(self, folder: Path, users: Mapping[str, str], network: Network, clock: Clock) -> None:
         self._keys = key_set(folder)
-        self._private = read_limited(folder / "issuer.key").decode()
+        self._private = read_limited(secret_path(folder, _KEY_FILE)).decode()
         self._users, self._clock = users, clock
         self._server = HttpServer(network, clock, self._serve)
         self.url = ""

@@ -5,14 +5,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
 from klamm.log.disk.disk import RealDisk
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS, keys_of, salted_password
-from klamm.presets.preset import SCRAM_MECHANISM, USERS
+from klamm.presets.passwords import PUBLISHED
+from klamm.presets.preset import SCRAM_MECHANISM
 from klamm.runtime.clock import SystemClock
 from klamm.runtime.network import TcpNetwork
 from klamm.server.config.sources.profiles import DEFAULT_HOST
@@ -29,19 +30,36 @@ _MARKER: Final = "klamm.users"
 _MECHANISM: Final = MECHANISMS[SCRAM_MECHANISM]
 
 
-async def start_issuer(folder: Path, host: str = DEFAULT_HOST) -> TokenIssuer:
+async def start_issuer(folder: Path, host: str = DEFAULT_HOST, passwords: Mapping[str, str] = PUBLISHED) -> TokenIssuer:
     """Start a token issuer for the presets' users."""
     from klamm.presets.token_issuer import TokenIssuer
 
-    issuer = TokenIssuer(folder, USERS, TcpNetwork(), SystemClock(asyncio.get_running_loop()))
+    issuer = TokenIssuer(folder, passwords, TcpNetwork(), SystemClock(asyncio.get_running_loop()))
     await issuer.start(host)
     return issuer
 
 
-async def create_users(broker: Broker, directory: str | None) -> None:
-    """Create the SCRAM users once per cluster, so that deleted users stay deleted. Raises KafkaError.
+async def set_passwords(broker: Broker, passwords: Mapping[str, str]) -> None:
+    """Store the given passwords, and delete other users who have a published one. Raises KafkaError."""
+    stored = broker.metadata.image.scram_credentials
+    changed = {
+        name: word for name, word in passwords.items() if not _has_password(stored.get((_MECHANISM, name)), word)
+    }
+    request = scram_credentials(broker.entropy, changed)
+    request.deletions = [
+        AlterUserScramCredentialsRequest.ScramCredentialDeletion(name=name, mechanism=_MECHANISM)
+        for name, word in PUBLISHED.items()
+        if name not in passwords and _has_password(stored.get((_MECHANISM, name)), word)
+    ]
+    if request.upsertions or request.deletions:
+        await broker.controller.send(request).future()
 
-    A marker file in `directory` records that they were created. `directory` is None if the cluster is never restarted.
+
+async def create_users(broker: Broker, directory: str | None) -> None:
+    """Create the SCRAM users with their published passwords once, so that deleted users stay deleted.
+
+    Raises KafkaError. A marker file in `directory` records that they were created.
+    `directory` is None if the cluster is never restarted.
     """
     marker = None if directory is None else os.path.join(directory, _MARKER)
     content, disk = f"{broker.cluster_id}\n".encode(), RealDisk()
@@ -49,8 +67,9 @@ async def create_users(broker: Broker, directory: str | None) -> None:
         return
     stored = broker.metadata.image.scram_credentials
     # A stored cluster may have the users without the marker, so also check whether any of the users exists.
-    if not any(_has_password(stored.get((_MECHANISM, name)), password) for name, password in USERS.items()):
-        await broker.controller.send(scram_credentials(broker.entropy, {name for _, name in stored})).future()
+    if not any(_has_password(stored.get((_MECHANISM, name)), password) for name, password in PUBLISHED.items()):
+        request = scram_credentials(broker.entropy, PUBLISHED, {name for _, name in stored})
+        await broker.controller.send(request).future()
     if marker is not None:
         disk.write_atomic(marker, content)
 
@@ -63,14 +82,16 @@ def _has_password(user: UserScramCredentialRecord | None, password: str) -> bool
     return stored_key == bytes(user.stored_key)
 
 
-def scram_credentials(entropy: Entropy, existing: Collection[str] = ()) -> AlterUserScramCredentialsRequest:
-    """Build the request that creates the test users.
+def scram_credentials(
+    entropy: Entropy, passwords: Mapping[str, str], existing: Collection[str] = ()
+) -> AlterUserScramCredentialsRequest:
+    """Build the request that creates or updates users.
 
     Users in `existing` are skipped, even if their credential is for another SCRAM mechanism.
     """
     row = AlterUserScramCredentialsRequest.ScramCredentialUpsertion
     rows = []
-    for name, password in USERS.items():
+    for name, password in passwords.items():
         if name in existing:
             log.info("user %s exists already, and keeps the stored password", name)
             continue

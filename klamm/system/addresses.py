@@ -69,6 +69,11 @@ def parse_address(text: str) -> Address | None:
     return Address(match[1], port) if port <= PORT_MAX else None
 
 
+def is_loopback(host: str) -> bool:
+    """Return whether only this machine can reach a listener on `host`."""
+    return host.strip("[]").lower() in ("localhost", "::1") or re.fullmatch(r"127(\.\d+){3}", host) is not None
+
+
 def is_host(text: str) -> bool:
     """Return whether `text` contains only characters that are allowed in host names and IP addresses."""
     return re.fullmatch(_HOST, text) is not None

@@ -11,7 +11,8 @@ from typing import Any, Final
 from urllib.parse import urlencode
 from urllib.request import ProxyHandler, build_opener
 
-from klamm.presets.preset import USER, USERS, Preset
+from klamm.presets.passwords import USER
+from klamm.presets.preset import Preset
 from klamm.presets.snippets import librdkafka
 from klamm.runtime.clock import StoppedClock
 from klamm.server.config.listener_settings import OAUTHBEARER
@@ -21,7 +22,7 @@ _TOKEN_S: Final = 10
 
 def confluent_kafka(preset: Preset, bootstrap: str) -> dict[str, Any]:
     """Return librdkafka's settings. For IAM logins they include a callback, so they cannot be written as JSON."""
-    return librdkafka(preset, bootstrap) | ({"oauth_cb": lambda _: _iam_token()} if preset.is_iam else {})
+    return librdkafka(preset, bootstrap) | ({"oauth_cb": lambda _: _iam_token(preset)} if preset.is_iam else {})
 
 
 def kafka_python(preset: Preset) -> dict[str, Any]:
@@ -54,7 +55,7 @@ def _arguments(preset: Preset, token_provider: Callable[[], object]) -> dict[str
         arguments |= {
             "sasl_mechanism": preset.mechanism,
             "sasl_plain_username": USER,
-            "sasl_plain_password": USERS[USER],
+            "sasl_plain_password": preset.passwords[USER],
         }
     return arguments
 
@@ -64,18 +65,18 @@ def _provider(base: type, token: Callable[[], object]) -> object:
     return type("TokenProvider", (base,), {"token": staticmethod(token)})()
 
 
-def _iam_token() -> tuple[str, int]:
+def _iam_token(preset: Preset) -> tuple[str, int]:
     """Return a new token for IAM logins, and the Unix time in seconds at which it expires."""
     from klamm.server.security.sasl.aws_signature import LIFETIME_S, signed_token
 
     now_ms = StoppedClock().time_ms()
-    return signed_token(USER, USERS[USER], now_ms), now_ms // 1000 + LIFETIME_S
+    return signed_token(USER, preset.passwords[USER], now_ms), now_ms // 1000 + LIFETIME_S
 
 
 def _token(preset: Preset) -> str:
     if preset.is_iam:
-        token, _ = _iam_token()
+        token, _ = _iam_token(preset)
         return token
-    form = urlencode({"grant_type": "client_credentials", "client_id": USER, "client_secret": USERS[USER]})
+    form = urlencode({"grant_type": "client_credentials", "client_id": USER, "client_secret": preset.passwords[USER]})
     with build_opener(ProxyHandler({})).open(preset.token_url, form.encode(), _TOKEN_S) as response:
         return str(json.load(response)["access_token"])

@@ -13,7 +13,8 @@ import pytest
 from klamm.presets import certificates as module
 from klamm.presets.certificates import CertificateFiles, certificates
 
-NAMES = [path.name for path in CertificateFiles.of(Path())]
+NAMES = [path.as_posix() for path in CertificateFiles.of(Path())]
+SERVER = "klamm-private/server.pem"
 
 
 def start(folder, host="127.0.0.1"):
@@ -24,7 +25,7 @@ def connects(folder, clients_folder, host="localhost", user="client"):
     """Return whether a client and a broker that requires its certificate complete their handshake."""
     broker = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=folder / "ca.pem")
     broker.verify_mode = ssl.CERT_REQUIRED
-    broker.load_cert_chain(folder / "server.pem")
+    broker.load_cert_chain(folder / SERVER)
     client = ssl.create_default_context(cafile=clients_folder / "ca.pem")
     client.load_cert_chain(clients_folder / f"{user}.pem", clients_folder / "client.key" if user == "client" else None)
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -49,7 +50,7 @@ def folders(tmp_path, monkeypatch):
             patched.setattr(socket, "gethostname", lambda: "laptop.local")
             start(tmp_path / "broker")
         if not has_key:
-            (tmp_path / "broker/klamm-ca.key").unlink()
+            (tmp_path / "broker/klamm-private/klamm-ca.key").unlink()
         return tmp_path / "broker", shutil.copytree(tmp_path / "broker", tmp_path / "client")
 
     monkeypatch.setattr(socket, "gethostname", lambda: "laptop.office.example")
@@ -57,7 +58,7 @@ def folders(tmp_path, monkeypatch):
 
 
 def contents(folder):
-    return {path.name: path.read_bytes() for path in folder.iterdir()}
+    return {path.name: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
 def test_new_names_are_added_and_nothing_else_changes(folders, caplog):
@@ -85,13 +86,15 @@ def test_a_new_machine_name_changes_nothing_without_the_key(folders, host, warns
 def test_a_read_only_directory_works_unless_it_lacks_a_needed_certificate(folders, caplog):
     broker, client = folders()
     (broker / "alice.pem").unlink()
-    broker.chmod(0o555)
+    for each in broker, broker / "klamm-private":
+        each.chmod(0o555)
     try:
         start(broker)
         with pytest.raises(PermissionError):
             start(broker, "new.example")
     finally:
-        broker.chmod(0o755)
+        for each in broker, broker / "klamm-private":
+            each.chmod(0o755)
     [warning] = caplog.messages
     assert "writing alice.pem, server.pem failed" in warning and connects(broker, client)
 
@@ -101,7 +104,7 @@ def test_a_file_with_the_cas_of_two_clusters_stays(folders, tmp_path, caplog):
     both = start(tmp_path / "other").authority.read_bytes() + (broker / "ca.pem").read_bytes()
     (broker / "ca.pem").write_bytes(both)
     start(broker)
-    (broker / "server.pem").unlink()
+    (broker / SERVER).unlink()
     start(broker)
     assert (broker / "ca.pem").read_bytes() == both and connects(broker, client) and not caplog.text
 
@@ -130,7 +133,7 @@ def test_after_a_crash_the_next_startup_gets_a_ca_with_its_key(folders, tmp_path
 @pytest.mark.parametrize("has_key", [True, False])
 def test_a_missing_file_keeps_the_ca(folders, has_key, caplog):
     broker, client = folders(has_key=has_key)
-    for name in [*NAMES, "alice.pem"] if has_key else [name for name in NAMES if name != "server.pem"]:
+    for name in [*NAMES, "alice.pem"] if has_key else [name for name in NAMES if name != SERVER]:
         (broker / name).unlink()
         start(broker)
         assert (broker / name).exists() and connects(broker, client) and connects(broker, broker), name
@@ -151,7 +154,7 @@ def test_expired_certificates_keep_the_ca(folders, caplog):
     [
         ({"days_ago": 4000}, "localhost", [], "it has expired"),
         ({"has_key": False}, "new.example", [], "server.pem is not valid for new.example, and the old CA's key"),
-        ({"has_key": False}, "localhost", ["server.pem"], "server.pem is missing"),
+        ({"has_key": False}, "localhost", [SERVER], "server.pem is missing"),
         ({"has_key": False}, "localhost", ["client.key", "client.p12"], "the client certificate is missing"),
         ({"has_key": False}, "localhost", ["ca.pem", "truststore.p12", "client.p12"], "ca.pem is missing"),
     ],

@@ -97,7 +97,7 @@ def test_certificates_are_renewed_only_if_they_do_not_fit(tmp_path: Path) -> Non
 
 
 def contents(folder: Path) -> dict[str, bytes]:
-    return {path.name: path.read_bytes() for path in folder.iterdir()}
+    return {str(path): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
 @pytest.mark.parametrize("name", [*(path.name for path in CertificateFiles.of(Path())), "issuer.key", "issuer.json"])
@@ -113,7 +113,7 @@ def test_keys_of_the_user_are_not_replaced(
     folder.mkdir()
     if is_beside_klamms:
         certificates(folder, "127.0.0.1", "admin")
-    (tmp_path / "own" / name).replace(folder / name)
+    next((tmp_path / "own").rglob(name)).replace(folder / name)
     before = contents(folder)
     with pytest.raises(ConfigError, match=f"--secure-dir.*without {name}: klamm replaces only"):
         preset(["oauth" if name.startswith("issuer") else "tls"], folder, "another.example", 0)
@@ -221,8 +221,8 @@ def test_acls_without_users_cause_a_warning(caplog, tmp_path, kinds, is_warned):
     assert ("acl refuses nothing" in caplog.text) is is_warned
 
 
-def test_a_directory_without_kinds_causes_a_warning():
-    assert "--secure-dir is ignored" in run_here("start", "--secure-dir", "certs", "--port", "-1").stderr
+def test_a_directory_without_kinds_is_refused():
+    assert "add --secure" in run_here("start", "--secure-dir", "certs", "--port", "-1").stderr
 
 
 @pytest.mark.parametrize("brokers", [None, 2])
@@ -257,11 +257,11 @@ async def test_a_control_port_that_anyone_can_use_causes_a_warning(tmp_path, cap
     assert ("anyone who reaches port" in caplog.text) is is_warned
 
 
-@pytest.mark.parametrize(("settings", "is_warned"), [({}, True), ({"super.users": "User:carol"}, False)])
+@pytest.mark.parametrize(("settings", "is_warned"), [({}, True), ({"sasl.enabled.mechanisms": "PLAIN"}, False)])
 def test_a_setting_that_the_preset_replaces_causes_a_warning(tmp_path, caplog, settings, is_warned):
     spec = ClusterSpec(memory=True, secure="plain,acl", secure_dir=str(tmp_path), settings=settings)
-    plan_cluster(spec, {"KAFKA_SUPER_USERS": "User:carol", "KAFKA_SASL_ENABLED_MECHANISMS": "PLAIN"})
-    assert ("--secure replaces super.users from" in caplog.text) is is_warned
+    plan_cluster(spec, {"KAFKA_SASL_ENABLED_MECHANISMS": "SCRAM-SHA-256"})
+    assert ("--secure replaces sasl.enabled.mechanisms from" in caplog.text) is is_warned
 
 
 @pytest.mark.parametrize("authorization", ["Basic !", "Basic é"])

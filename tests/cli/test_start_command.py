@@ -92,12 +92,16 @@ def test_what_is_wrong_is_told_by_name(arguments, words, tmp_path, monkeypatch):
 
 
 def test_options_without_effect_get_a_warning(tmp_path: Path) -> None:
-    with started(tmp_path, "--memory", "--data-dir", "d", "--fault", "api=Fetch,group=g,do=drop") as (process, _):
+    with started(tmp_path, "--memory", "--fault", "api=Fetch,group=g,do=drop") as (process, _):
         process.kill()
         log = process.stderr.read()
-    assert "--data-dir is ignored with --memory" in log
     assert "can never match: no Fetch request names a group" in log
-    assert not (tmp_path / "d").exists()
+
+
+def test_memory_with_a_data_directory_is_refused(tmp_path: Path) -> None:
+    refused = run_here("start", "--memory", "--data-dir", str(tmp_path / "d"))
+    assert (refused.returncode, list(tmp_path.iterdir())) == (1, [])
+    assert "--memory cannot be combined with --data-dir" in refused.stderr
 
 
 def test_the_sources_of_settings_and_the_log_as_json(tmp_path: Path) -> None:

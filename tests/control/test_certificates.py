@@ -64,10 +64,10 @@ def test_it_needs_the_presets_key_store(tmp_path):
 
 
 def test_it_needs_the_key_of_the_ca_which_replaces_no_foreign_file(tmp_path):
-    key_file = tmp_path / "klamm-ca.key"
+    key_file = tmp_path / "klamm-private/klamm-ca.key"
     files = certificates(tmp_path, "localhost", "admin")
     key_file.unlink()
-    with pytest.raises(ValueError, match=r"Delete server\.pem"):
+    with pytest.raises(ValueError, match=r"Delete .*server\.pem"):
         rotated_certificate(files, is_expired=False)
     files.server.unlink()
     assert rotated_certificate(certificates(tmp_path, "localhost", "admin"), is_expired=False).pem

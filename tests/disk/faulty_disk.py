@@ -255,6 +255,9 @@ class FaultyDisk(DiskFaults):
         self.rename(temporary, path)
         self.fsync_directory(os.path.dirname(path))
 
+    def close_to_others(self, path: str) -> None:
+        """Do nothing, because no other user can reach these files."""
+
     def protect(self, path: str) -> None:
         with self._mutex:
             self.enter("list", path)

@@ -5,6 +5,7 @@ from contextlib import contextmanager
 import pytest
 from confluent_kafka.admin import AdminClient
 
+from klamm.findings import Refusal
 from klamm.launch.plan import plan_cluster
 from klamm.launch.spec import ClusterSpec
 from klamm.testing.cluster_thread import ClusterThread
@@ -37,11 +38,21 @@ def test_brokers_from_0_keep_their_listeners_after_a_restart(brokers, controller
         del admin
 
 
-def test_unsupported_settings_are_skipped_with_a_warning(caplog):
-    settings = {"auto.offset.reset": "earliest", "create.topic.policy.class.name": "shop.Policy", "num.partitions": "4"}
+def test_unknown_settings_are_skipped_with_a_warning(caplog):
+    settings = {"auto.offset.reset": "earliest", "num.partitions": "4"}
     (node,) = plan_cluster(ClusterSpec(memory=True, settings=settings, skip_unsupported=True), {}).nodes
     assert node.config().int("num.partitions") == 4
-    assert "auto.offset.reset" in caplog.text and "shop.Policy" in caplog.text
+    assert "auto.offset.reset" in caplog.text
+
+
+@pytest.mark.parametrize("name", ["create.topic.policy.class.name", "authorizer.class.name"])
+def test_a_protection_is_skipped_only_if_that_is_allowed(name):
+    spec = ClusterSpec(memory=True, settings={name: "shop.Guard"}, skip_unsupported=True)
+    with pytest.raises(Refusal, match=f"{name}=shop.Guard.* allow=missing-protection"):
+        plan_cluster(spec, {})
+    among_settings = spec._replace(settings={**spec.settings, "allow": "missing-protection"})
+    for allowed in among_settings, spec._replace(allow=["missing-protection"]):
+        assert name not in plan_cluster(allowed, {}).nodes[0].overrides
 
 
 @pytest.mark.parametrize(

@@ -74,8 +74,9 @@ _DESCRIPTIONS: Final = {
     "Settings": {
         "settings": '[Broker settings](settings.md) under their Kafka names, such as `{"num.partitions": 6}`. They '
         "override the profile, the config file and the environment.",
-        "skip_unsupported": "Ignores unknown names in `settings`, and Java classes that klamm lacks, with a warning "
-        "for each. By default, they make startup fail. An invalid value is always an error.",
+        "skip_unsupported": "Ignores unknown names in `settings`, with a warning for each. A security class that "
+        "klamm lacks is ignored only if `allow`, or a setting of that name, has `missing-protection`. An invalid value "
+        "is always an error.",
         "allow": "The [kinds of findings](findings.md) that do not stop the startup, such as `public-passwords`.",
         "config_file": "A `server.properties` file with broker settings.",
         "profile": "The set of default settings: [`test`](test-profile.md) (the default), or `kafka` for Kafka's own "

@@ -44,7 +44,7 @@ def test_to_kafka_and_back(tmp_path: Path, options: str) -> None:
             check_protection(cluster, engine, "mtls" not in options)
         assert cluster.run("consume", "orders", "--exit").split() == ["first", "kafka", "klamm"]
     assert "admin-secret" not in printed
-    assert (tmp_path / "klamm-secure/klamm-node.secret").read_text().strip() not in printed
+    assert (tmp_path / "klamm-secure/klamm-private/klamm-node.secret").read_text().strip() not in printed
 
 
 @pytest.mark.parametrize("options", ["tls,scram,acl", "plain,acl --brokers 2"])

@@ -56,7 +56,7 @@ def test_command(engine: Engine, command: str, tmp_path: Path) -> None:
     first, *following = (
         command.replace("--name kafka", f"--name {name}").replace("cp kafka:", f"cp {name}:").splitlines()
     )
-    found = re.fullmatch(rf"docker run (.*--publish (\d+):\d+.*) {re.escape(IMAGE)}", first)
+    found = re.fullmatch(rf"docker run (.*--publish 127.0.0.1:(\d+):\d+.*) {re.escape(IMAGE)}", first)
     assert found is not None
     port = free_port() if "ADVERTISED" in command else int(found[2])
     needs(port)
@@ -77,8 +77,8 @@ def test_command(engine: Engine, command: str, tmp_path: Path) -> None:
 @pytest.mark.not_in_ci("needs a container engine")
 def test_service_of_a_github_job(engine: Engine) -> None:
     """As the runner starts it, for steps on the runner."""
-    ports = re.findall(r"- (\d+:\d+)", (HERE / "ci" / "github.yaml").read_text())
-    assert ports == ["9092:9092"]
+    ports = re.findall(r"- ([\d.]+:\d+:\d+)", (HERE / "ci" / "github.yaml").read_text())
+    assert ports == ["127.0.0.1:9092:9092"]
     needs(9092)
     with running(engine, "--publish", ports[0]):
         round_trip(9092)

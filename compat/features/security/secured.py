@@ -15,7 +15,8 @@ from compat.harness.ports import free_port
 from compat.harness.targets import KafkaTarget, KlammTarget
 from klamm.client.wire_client import WireClient
 from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsResponse
-from klamm.presets.preset import USER, USERS, Preset, parse_kinds, preset
+from klamm.presets.passwords import PUBLISHED, USER
+from klamm.presets.preset import Preset, parse_kinds, preset
 from klamm.presets.snippets import librdkafka, properties
 from klamm.presets.users import scram_credentials
 from klamm.runtime.entropy import SystemEntropy
@@ -30,10 +31,10 @@ class Secured(NamedTuple):
     bootstrap: str
     folder: Path
 
-    def login(self, topic: str, *, password: str = USERS[USER]) -> Path:
+    def login(self, topic: str, *, password: str = PUBLISHED[USER]) -> Path:
         """A file with all that the clients of this folder need. Without the right password, they are to be refused."""
         chosen, files = self.preset, self.preset.files
-        has_certificate = files is not None and chosen.has_client_certificate and password == USERS[USER]
+        has_certificate = files is not None and chosen.has_client_certificate and password == PUBLISHED[USER]
         wanted: dict[str, Any] = {
             "bootstrap": self.bootstrap,
             "topic": topic,
@@ -46,14 +47,14 @@ class Secured(NamedTuple):
             "password": password,
             "token_url": chosen.token_url,
             "librdkafka": {
-                name: value.replace(USERS[USER], password)
+                name: value.replace(PUBLISHED[USER], password)
                 for name, value in librdkafka(chosen, self.bootstrap).items()
                 if has_certificate or name not in ("ssl.certificate.location", "ssl.key.location")
             },
         }
         path = self.folder / f"{topic}.json"
         path.write_text(json.dumps(wanted))
-        text = properties(chosen, self.bootstrap).replace(USERS[USER], password)
+        text = properties(chosen, self.bootstrap).replace(PUBLISHED[USER], password)
         if not has_certificate:
             text = "".join(line for line in text.splitlines(True) if not line.startswith("ssl.keystore."))
         path.with_suffix(".properties").write_text(text)
@@ -93,7 +94,7 @@ def secured(
     try:
         if chosen.has_scram_users:
             with WireClient(target.bootstrap) as client:
-                client.ask(scram_credentials(SystemEntropy()), 0, AlterUserScramCredentialsResponse)
+                client.ask(scram_credentials(SystemEntropy(), PUBLISHED), 0, AlterUserScramCredentialsResponse)
         for number in range(TOPICS):
             create_topic(target.bootstrap, f"t{number}")
         yield Secured(chosen._replace(token_url=token_url), f"127.0.0.1:{port}", folder)

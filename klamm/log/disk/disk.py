@@ -21,6 +21,7 @@ from typing import Final, Protocol, TypeAlias
 
 from klamm.system.calls import SYSTEM
 from klamm.system.descriptors import DESCRIPTORS, importing
+from klamm.system.privacy import close_to_others
 
 Buffer: TypeAlias = bytes | bytearray | memoryview
 """Any bytes-like object that can be read without a copy.
@@ -165,6 +166,9 @@ class Disk(Protocol):
     def write_atomic(self, path: str, data: bytes) -> None:
         """Replace a file: after a crash it has either the old or the new content. Syncs the file and its directory."""
         ...
+
+    def close_to_others(self, path: str) -> None:
+        """Keep other users out of a directory, as far as the file system can. Does not sync."""
 
     def protect(self, path: str) -> None:
         """Make a file read-only, as Kafka does with its snapshots (mode 0400). Does not sync.
@@ -402,6 +406,9 @@ class RealDisk:
         self.rename(temporary, path)
         self.fsync_directory(os.path.dirname(path))
 
+    def close_to_others(self, path: str) -> None:
+        close_to_others(_native(path))
+
     def protect(self, path: str) -> None:
         SYSTEM.protect_file(_native(path))
 
@@ -505,6 +512,9 @@ class ReadOnlyDisk(RealDisk):
         raise _read_only(path)
 
     def write_atomic(self, path: str, data: bytes) -> None:
+        raise _read_only(path)
+
+    def close_to_others(self, path: str) -> None:
         raise _read_only(path)
 
     def protect(self, path: str) -> None:

@@ -192,6 +192,9 @@ class MemoryDisk:
     def write_atomic(self, path: str, data: bytes) -> None:
         self._put(path, self._new(data))
 
+    def close_to_others(self, path: str) -> None:
+        """Do nothing, because no other user can reach these files."""
+
     def protect(self, path: str) -> None:
         self._node(path)
 

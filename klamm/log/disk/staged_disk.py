@@ -313,6 +313,9 @@ class StagedDisk:
     def set_modified_ms(self, path: str, time_ms: int) -> None:
         self._do(path, partial(self.disk.set_modified_ms, path, time_ms))
 
+    def close_to_others(self, path: str) -> None:
+        self._do(path, partial(self.disk.close_to_others, path))
+
     def protect(self, path: str) -> None:
         self._do(path, partial(self.disk.protect, path))
 

@@ -128,7 +128,7 @@ class BrokerConfig:
             loading.add(name, text, Origin(OVERRIDE, overrides_name))
         scram_users = loading.add_image_variables(environ)
         refuse_unsupported(loading.settings)
-        loading.complete(host, port)
+        loading.complete(host, port, is_in_container=environment.is_in_container(environ))
         if exists is not None:
             loading.keep_split_directories(exists)
         java_properties = system_properties(environ)
@@ -359,7 +359,7 @@ class _ConfigLoader:
             self.add(name, text, Origin(PROPERTIES, f"{file_name} line {line}"))
             secret = name if key is not None and key.is_sensitive else ""
 
-    def complete(self, host: str | None, port: int | None) -> None:
+    def complete(self, host: str | None, port: int | None, *, is_in_container: bool) -> None:
         """Complete the settings with single-node defaults, and apply `host` and `port` to the first client listener.
 
         The single-node defaults are not added if the settings describe a larger cluster.
@@ -368,7 +368,8 @@ class _ConfigLoader:
         is_only_advertised = False
         if advertised is not None and advertised.origin.layer == ENVIRONMENT and LISTENERS not in self.settings:
             is_only_advertised = True
-            self.add(LISTENERS, listeners_for(advertised.text), advertised.origin)
+            keeps_loopback = host is None and not is_in_container
+            self.add(LISTENERS, listeners_for(advertised.text, keeps_loopback=keeps_loopback), advertised.origin)
         texts = self._texts()
         for name, text in profiles.single_node(texts).items():
             origin = self.settings[name].origin if name in texts else Origin(PROFILE, "single node")

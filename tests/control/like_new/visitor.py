@@ -18,7 +18,8 @@ from klamm.kproto import errors
 from klamm.kproto.apis import APIS
 from klamm.kproto.catalog import message_class
 from klamm.kproto.schema import Struct
-from klamm.presets.preset import SCRAM_MECHANISM, USER, USERS
+from klamm.presets.passwords import PUBLISHED, USER
+from klamm.presets.preset import SCRAM_MECHANISM
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 
@@ -71,7 +72,7 @@ class Visitor:
         if (node_id, client) not in self.connections:
             connection = WireClient(self.cluster.nodes[node_id].bootstrap_servers, timeout_s=10, client_id=client)
             self.connections[node_id, client] = connection
-            connection.authenticate(SaslLogin(SCRAM_MECHANISM, USER, USERS[USER]))
+            connection.authenticate(SaslLogin(SCRAM_MECHANISM, USER, PUBLISHED[USER]))
         version = _VERSIONS[api]
         request = fit(message_class(f"{api}Request"), version, **fields)
         return self.connections[node_id, client].ask(request, version, message_class(f"{api}Response"))
@@ -131,7 +132,7 @@ class Visitor:
 
     def registry(self, method: str, path: str, body: object = None) -> tuple[int, str]:
         """Send a request to the Schema Registry, and return the response's status and text."""
-        login = base64.b64encode(f"{USER}:{USERS[USER]}".encode()).decode()
+        login = base64.b64encode(f"{USER}:{PUBLISHED[USER]}".encode()).decode()
         headers = {"Content-Type": "application/json", "Authorization": f"Basic {login}"}
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.cluster.registry_url + path, data, headers, method=method)

@@ -60,7 +60,9 @@ def test_the_environment_has_precedence_over_the_file() -> None:
 def test_listeners_follow_from_advertised_listeners_as_in_the_images() -> None:
     protocols = "PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT"
     advertised = "PLAINTEXT://kafka:29092,HOST://localhost:9092"
-    config = load(KAFKA_ADVERTISED_LISTENERS=advertised, KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=protocols)
+    config = load(
+        KAFKA_ADVERTISED_LISTENERS=advertised, KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=protocols, KLAMM_IN_CONTAINER="1"
+    )
     assert [str(endpoint) for endpoint in config.listeners.broker] == [
         "PLAINTEXT://0.0.0.0:29092",
         "HOST://0.0.0.0:9092",
@@ -73,7 +75,7 @@ def test_listeners_follow_from_advertised_listeners_as_in_the_images() -> None:
     [
         ("0.0.0.0", 9092, "PLAINTEXT://0.0.0.0:9092", "PLAINTEXT://localhost:29092"),  # a port mapping
         ("0.0.0.0", 0, "PLAINTEXT://0.0.0.0:0", "PLAINTEXT://localhost:0"),
-        (None, 9092, "PLAINTEXT://0.0.0.0:9092", "PLAINTEXT://localhost:9092"),
+        (None, 9092, "PLAINTEXT://localhost:9092", "PLAINTEXT://localhost:9092"),
     ],
 )
 def test_the_address_with_only_advertised_listeners(
@@ -82,6 +84,15 @@ def test_the_address_with_only_advertised_listeners(
     listeners = load(host=host, port=port, KAFKA_ADVERTISED_LISTENERS="PLAINTEXT://localhost:29092").listeners
     assert str(listeners.broker[0]) == listening
     assert str(listeners.advertised_broker[0]) == advertised
+
+
+@pytest.mark.parametrize(
+    ("advertised", "more", "bound"),
+    [("localhost", {}, "localhost"), ("kafka", {}, "0.0.0.0"), ("localhost", {"KLAMM_IN_CONTAINER": "1"}, "0.0.0.0")],
+)
+def test_a_loopback_name_binds_loopback_outside_a_container(advertised: str, more: dict[str, str], bound: str) -> None:
+    listeners = load(KAFKA_ADVERTISED_LISTENERS=f"PLAINTEXT://{advertised}:29092", **more).listeners
+    assert str(listeners.broker[0]) == f"PLAINTEXT://{bound}:29092"
 
 
 def test_a_file_is_read_as_kafka_reads_it() -> None:

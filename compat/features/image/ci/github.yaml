@@ -5,7 +5,7 @@ jobs:
       kafka:
         image: klamm:8.3.0
         ports:
-          - 9092:9092
+          - 127.0.0.1:9092:9092
     steps:
       - run: pytest
         env:

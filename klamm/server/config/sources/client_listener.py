@@ -11,7 +11,7 @@ from typing import Final
 
 from klamm.kproto.request import LOCALHOST, LOOPBACK
 from klamm.server.config.listeners import ADVERTISED, ANY_HOST, CONTROLLER_NAMES, LISTENERS
-from klamm.system.addresses import PORT_MAX, address_parts, address_text, parse_address
+from klamm.system.addresses import PORT_MAX, address_parts, address_text, is_loopback, parse_address
 from klamm.tuples import NamedTuple
 
 OLD_ADVERTISED: Final = ("advertised.host.name", "advertised.port")
@@ -84,12 +84,16 @@ def advertised_host(advertised: str, bound: str = "") -> str:
     return next((host for host in (advertised, bound) if host not in ANY_HOST), LOCALHOST)
 
 
-def listeners_for(advertised: str) -> str:
-    """Derive `listeners` from `advertised.listeners`, with the same ports on all interfaces.
+def listeners_for(advertised: str, *, keeps_loopback: bool) -> str:
+    """Derive `listeners` from `advertised.listeners`, with the same ports on all interfaces, as Kafka's images do.
 
-    The startup scripts of the Kafka images do the same.
+    With `keeps_loopback`, a listener that is advertised on loopback is bound there: no other machine can use it.
     """
-    return ",".join(str(entry._replace(host="0.0.0.0")) for entry in _entries(advertised) if entry is not None)
+    entries = [entry for entry in _entries(advertised) if entry is not None]
+    return ",".join(
+        str(entry if keeps_loopback and is_loopback(entry.host) else entry._replace(host="0.0.0.0"))
+        for entry in entries
+    )
 
 
 def _entries(text: str) -> list[_Entry | None]:

@@ -23,6 +23,7 @@ from klamm.tuples import NamedTuple
 PREFIX: Final = "KAFKA_"
 BITNAMI_PREFIX: Final = "KAFKA_CFG_"
 CREATE_TOPICS: Final = "KAFKA_CREATE_TOPICS"
+IN_CONTAINER: Final = "KLAMM_IN_CONTAINER"
 CONTAINER_ROOT: Final = "klamm container root"
 """The key under which `klamm testcontainers` adds the folder with a container's files to the container's variables."""
 
@@ -169,6 +170,11 @@ def with_file_contents(environ: Mapping[str, str]) -> dict[str, str]:
             if not text.strip() and "PASSWORD" in name and "CERTIFICATE" not in name:
                 raise ConfigError(name, path, "a file with a password, not an empty one")
     return result
+
+
+def is_in_container(environ: Mapping[str, str]) -> bool:
+    """Return whether the node runs in klamm's image or under `klamm testcontainers`."""
+    return environ.get(IN_CONTAINER) == "1" or CONTAINER_ROOT in environ
 
 
 def container_path(environ: Mapping[str, str], path: str) -> str:

@@ -111,7 +111,7 @@ public final class Options {
         return merging("settings", settings);
     }
 
-    /** Ignores unknown settings, and Java classes that klamm lacks, with a warning instead of an error. */
+    /** Ignores unknown settings with a warning. A class that klamm lacks also needs allow("missing-protection"). */
     public Options skipUnsupported() {
         return with("skip_unsupported", true);
     }

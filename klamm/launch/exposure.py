@@ -1,0 +1,36 @@
+"""Judges whether `--secure` would let other machines log in with a password that the manual publishes."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+
+from klamm.findings import Finding, Kind
+from klamm.presets.passwords import PUBLISHED, VARIABLE
+from klamm.presets.preset import PLAIN, relies_on_passwords
+from klamm.server.config.listeners import LISTENERS
+from klamm.server.config.sources.environment import is_in_container
+from klamm.system.addresses import address_parts, is_loopback
+
+
+def judge_passwords(
+    kinds: Collection[str],
+    passwords: Mapping[str, str],
+    host: str,
+    overrides: Mapping[str, str],
+    environ: Mapping[str, str],
+) -> Iterator[Finding]:
+    """Judge the client listener, which is on `host` unless `overrides` has other listeners."""
+    # A container must listen on all interfaces. Who can reach it is decided where its ports are published.
+    if is_in_container(environ) or not relies_on_passwords(kinds):
+        return
+    listeners = [entry.partition("://") for entry in overrides.get(LISTENERS, "").split(",")]
+    hosts = [host, *(address_parts(address)[0] for name, _, address in listeners if "SASL" in name.upper())]
+    exposed = [each or "all interfaces" for each in hosts if not is_loopback(each)]
+    logins = [text for name, text in overrides.items() if name.endswith(".plain.sasl.jaas.config")]
+    in_use = " ".join(logins) if logins and PLAIN in kinds else " ".join(passwords.values())
+    if exposed and any(word in in_use for word in PUBLISHED.values()):
+        yield Finding(
+            Kind.PUBLIC_PASSWORDS,
+            f"--secure has passwords that the manual publishes, so anyone who can reach {exposed[0]} could log in. "
+            f"Choose your own, as in {VARIABLE}=admin=PASSWORD",
+        )

@@ -1,0 +1,38 @@
+"""Keeps the files that klamm writes out of git, and its secrets away from other users."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import stat
+from collections.abc import Iterable, Iterator
+
+
+def ignore_in_git(directory: str | os.PathLike[str], patterns: Iterable[str] = ("*",)) -> None:
+    """Give a directory a `.gitignore`, unless it has one or cannot be written."""
+    with contextlib.suppress(OSError), open(os.path.join(directory, ".gitignore"), "x", encoding="utf-8") as file:
+        file.writelines(f"{line}\n" for line in ("# Written by klamm", *patterns))
+
+
+@contextlib.contextmanager
+def ignoring_new(directories: Iterable[str | os.PathLike[str]]) -> Iterator[None]:
+    """Hide from git those of the directories that the block creates. One that exists may have the user's files too."""
+    missing = [path for path in directories if not os.path.lexists(path)]
+    try:
+        yield
+    finally:
+        for path in missing:
+            ignore_in_git(path)
+
+
+def close_to_others(path: str | os.PathLike[str] | int) -> None:
+    """Take all permissions from the group and from others, unless they may write.
+
+    Write permission shows that the user shares the files on purpose, for example with a Kafka that runs as another
+    user. Nothing changes on a file system without modes, or if the file is another user's.
+    """
+    with contextlib.suppress(OSError):
+        mode = stat.S_IMODE(os.stat(path).st_mode)
+        closed = (0 if mode & stat.S_IWGRP else stat.S_IRWXG) | (0 if mode & stat.S_IWOTH else stat.S_IRWXO)
+        if mode & closed and os.name == "posix":
+            os.chmod(path, mode & ~closed)
