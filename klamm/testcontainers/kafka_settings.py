@@ -20,6 +20,7 @@ from klamm.system.text_files import AS_LATIN_1, read_limited, read_text
 from klamm.testcontainers.container import Container
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.files import Files
+from klamm.testcontainers.image_releases import release_defaults
 from klamm.testcontainers.nodes import INITIAL_CONTROLLERS
 from klamm.testcontainers.shell.interpreter import Shell, Streams
 from klamm.testcontainers.zookeeper_data import BrokerData
@@ -45,9 +46,6 @@ _CONFLUENT_LOCAL: Final = {
     "KAFKA_CONTROLLER_QUORUM_VOTERS": "1@localhost:29093",
 }
 """The default variables of the image confluent-local."""
-_BEFORE_KAFKA_4: Final = re.compile(r"confluentinc/[\w-]+:[3-7]\.|/kafka(-native)?:[0-3]\b|wurstmeister/")
-TIMESTAMPS_BEFORE_KAFKA_4: Final = {"log.message.timestamp.after.max.ms": str(2**63 - 1)}
-"""Kafka 4 refuses a timestamp that is more than an hour ahead. Kafka 3 and Redpanda accept it."""
 _OWN_IMAGE: Final = re.compile(r"(^|/)klamm($|[:@])")
 _NOT_SETTINGS: Final = ("KAFKA_OPTS", "KAFKA_CLUSTER_ID")
 """Variables that reach Kafka without passing through a settings file."""
@@ -104,7 +102,7 @@ def plan_node(shell: Shell, named_file: str | None, overrides: Mapping[str, str]
     if warning := image.choose_cluster_id(environ, directories):
         container.log(warning)
     environ["KAFKA_OPTS"] = files.with_real_paths(environ.get("KAFKA_OPTS", ""))
-    added = _release_defaults(image_name, settings) | dict(overrides)
+    added = release_defaults(image_name, settings) | dict(overrides)
     added |= _advertised_host_name(container, settings)
     added |= _real_paths(shell, settings, directories)
     spec = ClusterSpec(
@@ -259,12 +257,6 @@ def likely_data(container: Container) -> BrokerData:
     log_dirs = image.add_defaults({}, settings, files.is_mount, _data_directory(files, container.spec.image))
     metadata_dir = settings.get("metadata.log.dir", "").strip() or log_dirs[0]
     return BrokerData(files.real(metadata_dir), [files.real(each) for each in log_dirs])
-
-
-def _release_defaults(image_name: str, settings: Mapping[str, str]) -> dict[str, str]:
-    if not _BEFORE_KAFKA_4.search(image_name):
-        return {}
-    return {name: value for name, value in TIMESTAMPS_BEFORE_KAFKA_4.items() if name not in settings}
 
 
 def _advertised_host_name(container: Container, settings: Mapping[str, str]) -> dict[str, str]:

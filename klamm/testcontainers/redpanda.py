@@ -33,8 +33,8 @@ from klamm.system.text_files import decode_text
 from klamm.testcontainers import rpk
 from klamm.testcontainers.companions import add_listeners, start_registry
 from klamm.testcontainers.errors import Refused
+from klamm.testcontainers.image_releases import TIMESTAMPS_BEFORE_KAFKA_4
 from klamm.testcontainers.json_api import in_background, json_response
-from klamm.testcontainers.kafka_settings import TIMESTAMPS_BEFORE_KAFKA_4
 from klamm.testcontainers.nodes import Node
 from klamm.testcontainers.shell.interpreter import Shell, Streams
 from klamm.testcontainers.shell.utilities import forever

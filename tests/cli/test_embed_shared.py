@@ -242,8 +242,8 @@ def test_a_cluster_that_is_killed_held_advanced_or_flooded_does_not_change_anoth
 def test_a_later_warning_is_only_in_its_own_report(shared):
     quiet, warned = shared.start(), shared.start()
     with closing(KafkaAdminClient(bootstrap_servers=warned["bootstrap_servers"])) as admin:
-        admin.alter_configs([ConfigResource(ConfigResourceType.BROKER, "1", {"num.io.threads": "9"})])
-    assert "num.io.threads" in wait_until(lambda: warnings_in_report(warned))[0]
+        admin.alter_configs([ConfigResource(ConfigResourceType.BROKER, "1", {"metric.reporters": "shop.Reporter"})])
+    assert "metric.reporters" in wait_until(lambda: warnings_in_report(warned))[0]
     assert warnings_in_report(quiet) == []
     shared.stop(warned)
     shared.stop(quiet)

@@ -66,6 +66,18 @@ def test_the_largest_timestamp_may_be_of_a_deleted_record(harness: Any) -> None:
     assert timestamps.offset_for_timestamp(log, 1) == (2, 2, 0)
 
 
+def test_a_segment_without_records_does_not_end_the_search(harness: Any) -> None:
+    log = harness.open()
+    harness.append(log, harness.batch(timestamp=9))
+    emptied = log.segments.last
+    log.roll()
+    harness.append(log, harness.batch(timestamp=7))
+    emptied.cut_tail(0)
+    log.close()
+    log = harness.open(is_clean=False)
+    assert timestamps.offset_for_timestamp(log, 5, goes_on=False) == (7, 1, 0)
+
+
 def test_log_append_time(harness: Any) -> None:
     log = harness.open({"message.timestamp.type": "LogAppendTime"})
     harness.append(log, harness.batch(3, timestamp=5))

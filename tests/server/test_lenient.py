@@ -86,7 +86,7 @@ def test_a_time_whose_records_are_deleted():
         )
         return response.topics[0].partitions[0].offset
 
-    assert both(scenario) == [-1, 2]
+    assert both(scenario) == [-1, -1]
 
 
 def with_quota(*sizes):
@@ -111,7 +111,7 @@ def with_quota(*sizes):
 
 
 def test_a_batch_that_is_larger_than_the_quota_of_ten_seconds():
-    assert both(with_quota(100, 20_000)) == [[0], [0, 1]]
+    assert both(with_quota(100, 20_000)) == [[0], [0]]
 
 
 def test_small_batches_pass_a_quota_however_many_wait():

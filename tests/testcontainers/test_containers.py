@@ -14,6 +14,7 @@ from docker import errors
 from compat.harness.ports import free_port
 from compat.harness.waiting import wait_until
 from klamm.client.wire_client import WireClient
+from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.presets.certificates import certificates
 from tests.system.ipv6 import needs_ipv6
@@ -474,6 +475,14 @@ def test_an_image_has_an_id_and_a_wait_can_begin_before_the_start(endpoint):
 )
 def test_an_image_before_kafka_4_accepts_timestamps_in_the_future(endpoint, image, result):
     assert deliver(settings_for(kafka(endpoint, image=image)), timestamp=2**42) == result
+
+
+@pytest.mark.parametrize(("image", "has_them"), [("apache/kafka:3.7.0", False), ("apache/kafka:4.2.0", True)])
+def test_an_image_offers_only_the_group_protocols_of_its_release(endpoint, image, has_them):
+    with WireClient(settings_for(kafka(endpoint, image=image))["bootstrap.servers"]) as client:
+        offered = {row.api_key for row in client.ask(ApiVersionsRequest(), 0, ApiVersionsResponse).api_keys}
+    consumer, share, streams = 68, 76, 88
+    assert [key in offered for key in (consumer, share, streams)] == [has_them] * 3
 
 
 def test_confluent_local_has_its_own_default_listeners(endpoint):

@@ -255,14 +255,12 @@ KNOWN: Sequence[Known] = (
     ),
     Known(
         14,
-        "ListOffsets by time, when the records of that time are deleted",
-        "Kafka searches only the first segment whose highest timestamp is at or after the requested time. That "
-        "segment's matching records may all have been deleted or compacted away. Kafka then returns no offset, and a "
-        "consumer that seeks to that time starts at the end of the log. klamm continues with the next segment and "
-        "returns the first existing record. klamm skips a segment that compaction has emptied even with "
-        "`--profile kafka`.",
-        test="tests/server/test_lenient.py",
-        is_lenient=True,
+        "ListOffsets by time, when compaction has emptied a segment",
+        "Both servers search only the first segment whose highest timestamp is at or after the requested time. Kafka "
+        "dates a segment that compaction has emptied by its file, finds no offset in it, and a consumer that seeks to "
+        "that time starts at the end of the log. klamm skips such a segment.",
+        test="tests/log/test_timestamps.py",
+        hides="Yes, if an application seeks by time in a compacted topic and does not expect to get no offset.",
     ),
     Known(
         16,
@@ -500,15 +498,6 @@ KNOWN: Sequence[Known] = (
         "request.",
         at("rights.*", "*", (".responses[].topicId", ZERO_ID, "<id of *>")),
         hides="No: the request fails on both servers, and klamm reveals less.",
-    ),
-    Known(
-        41,
-        "Fetches over a quota",
-        "If a client exceeds `consumer_byte_rate`, Kafka reads the records but does not send them. A batch larger "
-        "than ten seconds' worth of quota is therefore never delivered. klamm sends the records and throttles the "
-        "client afterwards.",
-        test="tests/server/test_lenient.py",
-        is_lenient=True,
     ),
     Known(
         42,

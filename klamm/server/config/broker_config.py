@@ -131,6 +131,8 @@ class BrokerConfig:
         loading.complete(host, port, is_in_container=environment.is_in_container(environ))
         if exists is not None:
             loading.keep_split_directories(exists)
+        if environment.CONTAINER_ROOT in environ:  # `klamm testcontainers` stands in for ZooKeeper
+            loading.warnings = [each for each in loading.warnings if not each.startswith("zookeeper.")]
         java_properties = system_properties(environ)
         if (warning := not_applied(java_properties)) is not None:
             loading.warnings.append(warning)

@@ -51,7 +51,7 @@ def _without_effect(kind: Kind, names: Iterable[str]) -> Iterator[str]:
     reasons: dict[str, list[str]] = {}
     for name in names:
         effect = row_of(kind, name)
-        if effect is not None and effect.state != EFFECTIVE:
+        if effect is not None and effect.state != EFFECTIVE and not effect.is_harmless:
             reasons.setdefault(effect.reason, []).append(name)
     for reason, ineffective in reasons.items():
         yield _sentence(ineffective, reason)

@@ -27,7 +27,7 @@ klamm has the same settings as Kafka, under the same names. This page lists what
   `kafka-configs.sh --alter` or an admin client. All others are read at startup.
 - A **rejected** setting asks for a security feature that klamm lacks, so klamm refuses to start with it.
 - A setting with **no effect** is accepted, and DescribeConfigs shows it. If its value is not the default, klamm logs a
-  warning at startup and after each change.
+  warning at startup and after each change, except for settings of threads, buffers and JMX.
 
 The defaults on this page are Kafka's. The [test profile](test-profile.md), which is on by default, changes some of
 them.

@@ -15,8 +15,8 @@ PLUGIN_KEYS: Final = {
     "java.security.auth.login.config": "",
     "super.users": "",
     "allow.everyone.if.no.acl.found": "",
-    "metrics.jmx.include": "has no effect: klamm has no JMX; --metrics serves Prometheus",
-    "metrics.jmx.exclude": "has no effect: klamm has no JMX; --metrics serves Prometheus",
+    "metrics.jmx.include": "",
+    "metrics.jmx.exclude": "",
 }
 
 # Settings of third-party plugins and servers.
@@ -81,8 +81,7 @@ def warning_for(name: str) -> str | None:
     if name == "zookeeper.connect":
         return (
             "was removed from Kafka and has no effect: brokers that share a ZooKeeper are separate clusters, unless "
-            "you set process.roles and controller.quorum.voters. Ignore this under `klamm testcontainers`, which "
-            "joins them itself"
+            "you set process.roles and controller.quorum.voters"
         )
     if name in REMOVED_KEYS or name.startswith(REMOVED_PREFIXES):
         return "was removed from Kafka and has no effect"

@@ -57,7 +57,7 @@ def handle(broker: Broker, context: RequestContext, request: ListOffsetsRequest)
                     raise KafkaError(errors.UNSUPPORTED_VERSION)
                 epoch = query.current_leader_epoch
                 partition = _replica(broker, request, topic.name, query.partition_index, epoch)
-                located = _look_up(partition, request, query.timestamp, context.api_version, broker.is_lenient)
+                located = _look_up(partition, request, query.timestamp, context.api_version)
                 result.timestamp, result.offset, leader_epoch = located
                 if context.api_version >= 4:
                     result.leader_epoch = leader_epoch
@@ -91,9 +91,7 @@ def _visible_end(partition: Replica, request: ListOffsetsRequest) -> int:
     return partition.visible_end(request.isolation_level)
 
 
-def _look_up(
-    partition: Replica, request: ListOffsetsRequest, timestamp: int, version: int, is_lenient: bool
-) -> tuple[int, int, int]:
+def _look_up(partition: Replica, request: ListOffsetsRequest, timestamp: int, version: int) -> tuple[int, int, int]:
     """Return (timestamp, offset, leader epoch) for a requested timestamp, or -1 for each if there is no match.
 
     klamm has no tiered storage, so the local log start offset equals the log start offset, and no segment is ever
@@ -117,7 +115,7 @@ def _look_up(
     match = (
         timestamps.max_timestamp(log)
         if timestamp == MAX_TIMESTAMP
-        else timestamps.offset_for_timestamp(log, timestamp, goes_on=is_lenient)
+        else timestamps.offset_for_timestamp(log, timestamp, goes_on=False)
     )
     if match is None or match.offset >= end:
         if match is not None and is_behind:

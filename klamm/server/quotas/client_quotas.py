@@ -75,14 +75,7 @@ class MetadataQuotas:
         limits: Callable[[], QuotaLimits],
         windows: Windows,
         mutations: Windows,
-        is_lenient: bool = False,
     ) -> None:
-        """Create the quota tracker.
-
-        If `is_lenient` is true, a fetch that exceeds the quota still gets its records, and the client is throttled
-        afterwards.
-        """
-        self._is_lenient = is_lenient
         self._clock, self._limits, self._windows, self._mutation_windows = clock, limits, windows, mutations
         self._rates: dict[tuple[str, _Client], Rate] = {}
         self._buckets: dict[_Client, TokenBucket] = {}
@@ -106,7 +99,7 @@ class MetadataQuotas:
         elif quota is Quota.FETCH:
             waits.append(self._excess_ms(CONSUMER, user, client_id, _fetched_bytes(usage.response)))
             # An HTTP request has no connection to mute. It keeps its records, and its response is delayed.
-            is_withheld = not self._is_lenient and context.api_key == apis.FETCH and usage.has_connection
+            is_withheld = context.api_key == apis.FETCH and usage.has_connection
             if round(max(waits)) and is_withheld:
                 self._withhold(user, client_id, usage.response)
         elif quota is Quota.CONTROLLER_MUTATION:
@@ -115,7 +108,7 @@ class MetadataQuotas:
 
     def fetch_bytes_max(self, context: RequestContext) -> float:
         quota = limit_of(self._limits(), CONSUMER, _user_of(context), context.client_id or "")
-        if quota is None or self._is_lenient:
+        if quota is None:
             return math.inf
         _, bytes_per_second = quota
         return bytes_per_second * max(self._windows.number - 1, 1) * self._windows.size_ms / 1000

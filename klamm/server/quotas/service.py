@@ -47,7 +47,6 @@ class ClientQuotaService(Service):
                 lambda: broker.metadata.image.client_quotas,
                 _windows(broker.config, "quota"),
                 _windows(broker.config, "controller.quota"),
-                broker.is_lenient,
             )
         return broker.client_quotas
 

@@ -27,7 +27,6 @@ def test_one_line_for_each_reason() -> None:
     assert sorted(line.partition(" no effect: ")[0] for line in found) == [
         "group.consumer.assignor.offload.enable, group.share.assignor.offload.enable have",
         "listener.name.plaintext.ssl.provider, ssl.provider have",
-        "num.io.threads has",
     ]
     assert all(line.partition(" no effect: ")[2] for line in found)
 

@@ -60,7 +60,7 @@ async def test_a_client_over_its_quota_waits(key: str, rate: float) -> None:
         assert 0 < throttle_ms < 10_000, "the windows are those of the settings"
 
 
-async def test_a_fetch_over_the_quota_has_its_records() -> None:
+async def test_a_fetch_over_the_quota_has_no_records() -> None:
     async with served_node() as node:
         await node.create("t")
         await node.produce("t", bytes(50_000))
@@ -69,7 +69,7 @@ async def test_a_fetch_over_the_quota_has_its_records() -> None:
         await node.ask(AlterClientQuotasRequest(entries=[Entry(entity=entity, ops=ops)], validate_only=False))
         response = await use(node, "consumer_byte_rate")
         assert response.throttle_time_ms > 0
-        assert len(response.responses[0].partitions[0].records) > 50_000
+        assert len(response.responses[0].partitions[0].records) == 0
 
 
 async def test_a_limit_for_new_connections_is_no_work_for_requests() -> None:

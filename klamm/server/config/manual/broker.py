@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from klamm.server.config.manual.row import at_start, live, no_effect, table
+from klamm.server.config.manual.row import at_start, harmless, live, no_effect, table
 
 BROKER_ROWS: Final = table(
     live({
@@ -312,7 +312,7 @@ BROKER_ROWS: Final = table(
     at_start(but="the default is 511", rows={
         "socket.listen.backlog.size": "Maximum number of connections that wait to be accepted (listen backlog).",
     }),
-    no_effect("requests are handled on one event loop, without a pool of threads", {
+    harmless("requests are handled on one event loop, without a pool of threads", {
         "background.threads": "Number of threads for housekeeping tasks.",
         "num.io.threads": "Number of threads that handle requests, including disk I/O.",
         "num.network.threads": "Number of threads per listener that read requests and write responses.",
@@ -388,7 +388,7 @@ BROKER_ROWS: Final = table(
         "group.streams.assignor.offload.enable":
             "Whether assignments of streams groups are computed in the background.",
     }),
-    no_effect("the group coordinator writes immediately, on the broker's event loop", {
+    harmless("the group coordinator writes immediately, on the broker's event loop", {
         "group.coordinator.append.linger.ms":
             "How long the group coordinator collects records before a write; 0 disables this, -1 adapts to the load.",
         "group.coordinator.background.threads":
@@ -419,23 +419,25 @@ BROKER_ROWS: Final = table(
     no_effect("metadata batches are always limited to 8 MiB", {
         "internal.metadata.max.batch.size.in.bytes": "Maximum size of a record batch in the metadata log.",
     }),
-    no_effect("klamm has no JMX and no metrics reporters; use --metrics for Prometheus", {
+    no_effect("klamm has no metrics reporters; use --metrics for Prometheus", {
         "kafka.metrics.polling.interval.secs":
             "Interval at which the classes of kafka.metrics.reporters collect metrics.",
         "kafka.metrics.reporters": "Classes that report the server's own (Yammer) metrics.",
         "metric.reporters": "Classes that report metrics.",
+    }),
+    harmless("klamm has no JMX", {
         "metrics.num.samples": "Number of samples for rates and averages.",
         "metrics.recording.level": "Level of detail of metrics: INFO, DEBUG or TRACE.",
         "metrics.sample.window.ms": "Length of one sample of a metric.",
     }),
-    no_effect("the event loop moves replicas in small steps, between requests", {
+    harmless("the event loop moves replicas in small steps, between requests", {
         "num.replica.alter.log.dirs.threads":
             "Threads that move replicas between log directories. The default is one per directory.",
     }),
-    no_effect("queued.max.request.bytes limits the memory of requests instead of their number", {
+    harmless("queued.max.request.bytes limits the memory of requests instead of their number", {
         "queued.max.requests": "Maximum number of queued requests. Beyond it, connections are not read.",
     }),
-    no_effect("the operating system sizes socket buffers automatically", {
+    harmless("the operating system sizes socket buffers automatically", {
         "replica.socket.receive.buffer.bytes": "Receive buffer of connections for replication.",
         "socket.receive.buffer.bytes":
             "Receive buffer (SO_RCVBUF) of server sockets; -1 means the operating system's default.",
@@ -445,7 +447,7 @@ BROKER_ROWS: Final = table(
     no_effect("startup has no time limit", {
         "server.max.startup.time.ms": "Maximum startup time. After that, the node exits.",
     }),
-    no_effect("the share coordinator writes immediately, on the broker's event loop", {
+    harmless("the share coordinator writes immediately, on the broker's event loop", {
         "share.coordinator.append.linger.ms":
             "How long the share coordinator collects records before a write; 0 disables this, -1 adapts to the load.",
         "share.coordinator.cached.buffer.max.bytes": "Largest write buffer that the share coordinator keeps for reuse.",

@@ -28,6 +28,8 @@ class Row(NamedTuple):
     is_live: bool = False
     remark: str = ""
     """A sentence for the settings page about a limit that Kafka has too."""
+    is_harmless: bool = False
+    """Whether no client can notice that the setting has no effect, so that it causes no warning."""
 
 
 Rows = dict[str, Row]
@@ -47,6 +49,11 @@ def refused(reason: str, rows: Mapping[str, str]) -> Rows:
 
 def no_effect(reason: str, rows: Mapping[str, str]) -> Rows:
     return {name: Row(sentence, NO_EFFECT, reason) for name, sentence in rows.items()}
+
+
+def harmless(reason: str, rows: Mapping[str, str]) -> Rows:
+    """Return rows for settings that only tune Kafka's threads, buffers or JMX."""
+    return {name: Row(sentence, NO_EFFECT, reason, is_harmless=True) for name, sentence in rows.items()}
 
 
 def table(*groups: Rows) -> Rows:
