@@ -35,6 +35,9 @@ class Kind(Enum):
     LOSSY_OUTPUT = _WARNS, "Plain lines hide a tombstone or split a value, which harms only some of their readers."
     INCOMPLETE = _STOPS, "A result lacks a part. It is still printed."
 
+    # Checking a schema
+    SIMILAR_SUBJECT = _STOPS, "A schema is checked against a missing subject whose name is almost that of another."
+
     # Starting a broker
     RESEEDING = _STOPS, "A seed's records have changed, and seeding the topic again would delete other records."
     PUBLIC_PASSWORDS = _STOPS, "Other machines could log in with the passwords that the manual publishes."

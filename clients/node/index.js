@@ -281,10 +281,7 @@ class Cluster {
  */
 function optionsOf(given) {
   if (!given || (typeof given === "object" && !Array.isArray(given))) return given;
-  const problem = `the options must be an object such as { count, where } or { timeout }, not ${inspect(given)}`;
-  if (typeof given === "function" || given.length > 0) throw new TypeError(problem);
-  warn(`klamm: ${problem}; they are ignored`);
-  return undefined;
+  throw new TypeError(`the options must be an object such as { count, where } or { timeout }, not ${inspect(given)}`);
 }
 
 /** JSON omits a field that is undefined, for example after a typo, so that the filter no longer checks it. */

@@ -99,8 +99,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from klamm.faults.reach import never_matches
-    from klamm.faults.rules import RuleError
+    from klamm.faults.rules import RuleError, refuse_unmatchable
     from klamm.proxy.trace import TraceError
     from klamm.server.config.values import ConfigError
 
@@ -117,9 +116,7 @@ def run(args: argparse.Namespace) -> int:
         if args.record and has_other_data(args.record, is_trace):
             raise ConfigError("--record", args.record, "a new file, or an earlier trace; this file has other data")
         listen, to, rules = parse_address(args.listen), parse_address(args.to), _rules(args)
-        for rule in rules:
-            if reason := never_matches(rule):
-                print(f"klamm: warning: the fault rule {rule.name} can never match: {reason}", file=sys.stderr)
+        refuse_unmatchable(rules)
         args.node_ports = _ports(args.node_ports)
         prepare_ready_file(args.ready_file)
         return _serve(_run_proxy(args, listen, to, rules, access))
@@ -132,7 +129,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _check_options(args: argparse.Namespace) -> None:
-    """Warn about and ignore options that have no effect. Raises RuleError for invalid or conflicting options."""
+    """Raise RuleError for options that are invalid, conflict, or would have no effect."""
     from klamm.faults.rules import RuleError
 
     def option(name: str) -> str:
@@ -141,23 +138,17 @@ def _check_options(args: argparse.Namespace) -> None:
     def command(action: str | None) -> str:
         return f"klamm proxy {action or '--listen'}"
 
-    def ignore(name: str, reason: str) -> None:
-        if name == "command_config":  # ignoring it would silently drop the requested TLS or SASL
-            raise RuleError(f"{option(name)} {reason}")
-        print(f"klamm: warning: {option(name)} is ignored: it {reason}", file=sys.stderr)
-        setattr(args, name, False if getattr(args, name) is True else None)
-
     names = dict.fromkeys(name for options in _OPTIONS.values() for name in options)
     present = [name for name in names if getattr(args, name) is not None and getattr(args, name) is not False]
     for name in present:
         if name not in _OPTIONS[args.action]:
             others = " and ".join(command(action) for action, options in _OPTIONS.items() if name in options)
-            ignore(name, f"is an option of {others}, not of {command(args.action)}")
-        elif getattr(args, name) == "":
+            raise RuleError(f"{option(name)} is an option of {others}, not of {command(args.action)}")
+        if getattr(args, name) == "":
             raise RuleError(f"{option(name)} must not be empty")
-        elif name in _REQUIRES and set(_REQUIRES[name]).isdisjoint(present):
-            ignore(name, f"requires {' or '.join(map(option, _REQUIRES[name]))}")
-        elif name in _TLS and "command_config" in present:
+        if name in _REQUIRES and set(_REQUIRES[name]).isdisjoint(present):
+            raise RuleError(f"{option(name)} requires {' or '.join(map(option, _REQUIRES[name]))}")
+        if name in _TLS and "command_config" in present:
             raise RuleError(f"{option(name)} cannot be combined with --command-config: put its settings into that file")
     if args.action == "show" and args.show == "none":
         raise RuleError("klamm proxy show requires --show summary or --show full")

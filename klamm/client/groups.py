@@ -18,7 +18,7 @@ from klamm.client.operation import (
     error_of,
     naming,
 )
-from klamm.client.positions import check_offsets
+from klamm.client.positions import check_offsets, refuse_unreachable
 from klamm.client.routing import COORDINATOR_MOVED, LEADER_MOVED, NO_RESPONSE, by_topic, no_leader, send_to_coordinator
 from klamm.kproto import errors
 from klamm.kproto.catalog import message_class
@@ -419,7 +419,7 @@ def reset_offsets(
 def plan_seek(
     group_id: str, partitions: Collection[TopicPartition], position: Position, now_ms: int
 ) -> Operation[Seek]:
-    """Return where a position that a user has typed would move a group. Raises ValueError if it can move nothing.
+    """Return where a position that a user has typed would move a group. Raises ValueError if it cannot be meant.
 
     A shift leaves out the partitions in which the group has no offset. If that is all of them, a shift of -N counts
     from the end, which is how a new group starts at the last offsets.
@@ -439,6 +439,7 @@ def plan_seek(
         else:
             raise ValueError(f"{reason}: give an offset or a time")
     after = yield from find_positions(dict.fromkeys(moved, position), before)
+    refuse_unreachable(position, after)
     located = yield from check_offsets(position, after, now_ms)
     return Seek(group_type, before, located.offsets, warnings + located.warnings)
 

@@ -74,6 +74,18 @@ def doubts(position: Position, offsets: Mapping[TopicPartition, int], now_ms: in
     return []
 
 
+def refuse_unreachable(position: Position, offsets: Mapping[TopicPartition, int]) -> None:
+    """Raise ValueError before a group is moved to a time in seconds, or to an offset that no partition has."""
+    value = position.value
+    if position.kind == "time" and value in _SHORT_TIMES_MS:
+        raise ValueError(f"{value} milliseconds since 1970 is {_day(value)}. Seconds need three more zeros")
+    if position.kind == "offset" and offsets and max(offsets.values()) < value:
+        raise ValueError(
+            f"offset {value} is after the end of every partition, and the highest end is {max(offsets.values())}. "
+            "Write the end as latest, and a time as 2026-12-24T18:00Z"
+        )
+
+
 def _day(time_ms: int) -> str:
     try:
         return f"{datetime.fromtimestamp(time_ms / 1000, UTC):%Y-%m-%d %H:%M} UTC"

@@ -102,6 +102,7 @@ def _until_listed(wanted: list[Acl], count: int) -> Operation[None]:
 def _acls(cluster: Cluster, parameters: Parameters) -> list[Acl]:
     if authorizer_of(cluster.broker) is None:
         raise ConsoleError(409, "no authorizer is on; start klamm with --secure acl, or set authorizer.class.name")
+    parameters.refuse_unknown(["acls"])
     items = parameters.get("acls")
     if not (isinstance(items, list) and 0 < len(items) <= _CHANGED_MAX and all(isinstance(x, dict) for x in items)):
         raise ConsoleError(400, f"acls must be a list of 1 to {_CHANGED_MAX} objects")

@@ -140,7 +140,7 @@ class ConsoleApi:
                 return refusal
             if request.method == "POST":
                 operation = self._polling.get(path) or partial(self._change, self._changes[path])
-                return self._steps.begin(self._run(partial(self._with_body, operation), Parameters({}, request)))
+                return self._steps.begin(self._run(partial(self._with_body, operation), query_of(request)))
             if path in self._streams:
                 write = self._streams[path]
                 return streamed(self._steps, lambda stream: write(stream, request))
@@ -163,7 +163,8 @@ class ConsoleApi:
 
     def _run(self, operation: Operation, parameters: Parameters) -> Work[Response]:
         try:
-            value = _with_ignored((yield from _executed(operation, parameters)), parameters)
+            value = yield from _executed(operation, parameters)
+            parameters.refuse_unused()
         except (ConsoleError, KafkaError) as error:
             shown = for_page(without_frames(error))
             return error_response(shown.status, shown.message)
@@ -178,9 +179,10 @@ class ConsoleApi:
             return error_response(error.status, error.message)
 
     def _with_body(self, operation: Operation, parameters: Parameters) -> Work[Any]:
+        parameters.refuse_unused()  # those of the query string
         request = parameters.request
         body = yield from self._schemas.aside(partial(body_of, request), len(request.body))
-        return _with_ignored((yield from _executed(operation, body)), body)
+        return (yield from _executed(operation, body))
 
     def _change(self, operation: Operation, parameters: Parameters) -> Work[Any]:
         try:
@@ -246,13 +248,6 @@ def _for_user(
     warnings: list[str] = []
     client = cluster.for_user(parameters.request).warning_to(warnings.append)
     return with_warnings((yield from _executed(partial(function, client), parameters)), warnings)
-
-
-def _with_ignored(result: Any, parameters: Parameters) -> Any:
-    """Add the names of the parameters that have had no effect to an operation's result."""
-    if isinstance(result, dict) and (names := parameters.unused()):
-        return result | {"ignored": names}
-    return result
 
 
 def _executed(operation: Operation, parameters: Parameters) -> Work[Any]:

@@ -24,6 +24,7 @@ Json = dict[str, Any]
 
 def create_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     """Create a topic, and wait until its partitions have leaders."""
+    parameters.refuse_unknown(["name", "partitions", "replicas", "settings"])
     settings, name = _settings(parameters), parameters.text("name")
     partitions, replicas = parameters.number("partitions", -1, -1), parameters.number("replicas", -1, -1)
     return (yield from _create(cluster, name, partitions, replicas, settings))
@@ -40,6 +41,7 @@ def _create(
 
 
 def delete_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    parameters.refuse_unknown(["name"])
     name = cluster.topic(parameters.text("name")).name
     topic_id = cluster.topic(name).topic_id
     yield from cluster.run(topics.delete_topics([name]))
@@ -59,6 +61,7 @@ def _until_gone(cluster: Cluster, topic_id: bytes) -> Operation[bool]:
 
 def recreate_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     """Delete a topic, and create it again with the same partition count and configs."""
+    parameters.refuse_unknown(["name"])
     topic = cluster.topic(parameters.text("name"))
     settings = dict(cluster.image.config(TOPIC_RESOURCE, topic.name))
     replicas = max(len(partition.replicas) for partition in topic.partitions.values())
@@ -67,6 +70,7 @@ def recreate_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
 
 
 def add_partitions(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    parameters.refuse_unknown(["name", "partitions"])
     name = cluster.topic(parameters.text("name")).name
     yield from cluster.run(topics.add_partitions(name, parameters.number("partitions", low=1)))
     return {"name": name}
@@ -74,12 +78,14 @@ def add_partitions(cluster: Cluster, parameters: Parameters) -> Work[Json]:
 
 def configure_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     """Alter a topic's configs. A null value removes the topic's override."""
+    parameters.refuse_unknown(["name", "settings"])
     name = cluster.topic(parameters.text("name")).name
     yield from cluster.run(alter_configs(TOPIC, name, _settings(parameters).items()))
     return {"name": name}
 
 
 def empty_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    parameters.refuse_unknown(["name"])
     name = cluster.topic(parameters.text("name")).name
     yield from cluster.run(topics.empty_topic(name))
     return {"name": name}
@@ -94,6 +100,7 @@ def _settings(parameters: Parameters) -> dict[str, str | None]:
 
 def reset_offsets(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     """Reset a group's offsets in a topic, creating the group if necessary. With `preview`, this is a dry run."""
+    parameters.refuse_unknown(["group", "topic", "partitions", "to", "preview"])
     group_id, indexes = parameters.text("group"), parameters.numbers("partitions") or ()
     topic = cluster.topic(parameters.text("topic"), *indexes)
     partitions = [(topic.name, index) for index in indexes or sorted(topic.partitions)]
@@ -124,11 +131,13 @@ def _position(to: str) -> Position:
 
 def forget_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     """Delete the offsets of a group in one topic."""
+    parameters.refuse_unknown(["group", "topic"])
     group = yield from existing(cluster, parameters.text("group"))
     yield from cluster.run(groups.forget_topic(group, parameters.text("topic")))
     return {"group": group.group_id}
 
 
 def delete_group(cluster: Cluster, parameters: Parameters) -> Work[Json]:
+    parameters.refuse_unknown(["group"])
     yield from cluster.run(groups.delete_group(parameters.text("group")))
     return {"group": parameters.text("group")}

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 
 _SHORT_FILTER_CHARACTERS: Final = 200
 """A longer filter is parsed on a worker thread. Parsing this much takes a few milliseconds at most."""
+_YES: Final = (True, "true", "1", "yes", "")
+_NO: Final = (None, False, "false", "0", "no")
 
 
 class Parameters:
@@ -53,6 +55,11 @@ class Parameters:
     def unused(self) -> list[str]:
         """Return the first few parameters that no getter has read. They have had no effect, and may be misspelt."""
         return [name[:100] for name in islice((name for name in self._values if name not in self._used), 10)]
+
+    def refuse_unused(self) -> None:
+        """Raise ConsoleError if a parameter has had no effect. A route that changes something uses `refuse_unknown`."""
+        if names := self.unused():
+            raise ConsoleError(400, f"the parameter {names[0]!r} has no effect here: correct or remove it")
 
     def refuse_unknown(self, known: Collection[str]) -> None:
         for name in self._values:
@@ -102,7 +109,10 @@ class Parameters:
             raise ConsoleError(400, str(error)) from None
 
     def flag(self, name: str) -> bool:
-        return self.get(name) in (True, "true", "1", "yes", "")
+        value = self.get(name)
+        if value not in (*_YES, *_NO):
+            raise ConsoleError(400, f"{name} must be true or false, not {str(value)[:100]!r}")
+        return value in _YES
 
     def numbers(self, name: str) -> list[int] | None:
         """Parse a list such as `0,2,5` into sorted, distinct numbers. Returns None if the list is missing or empty."""

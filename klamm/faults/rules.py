@@ -6,7 +6,6 @@ the fault.
 
 from __future__ import annotations
 
-import logging
 import math
 import re
 from collections.abc import Iterable, Mapping
@@ -25,8 +24,6 @@ if TYPE_CHECKING:
     from klamm.faults.items import Item
     from klamm.runtime.entropy import Entropy
     from klamm.runtime.reply import Reply
-
-log = logging.getLogger(__name__)
 
 DELAY, DROP, CLOSE, ERROR, CUT, HOLD, GARBLE, THROTTLE, COUNT, RUN, CORRUPT = (
     "delay", "drop", "close", "error", "cut", "hold", "garble", "throttle", "count", "run", "corrupt",
@@ -458,8 +455,7 @@ def checked_rule(settings: Mapping[str, Any]) -> Rule:
     _check_keys_have_effect(rule, settings)
     _choice(settings, "forward", (*_TRUE, *_FALSE), "false")
     _check_numbers(rule, settings)
-    if not rule.is_optional and (reason := never_matches(rule)):
-        raise RuleError(f"the rule can never match: {reason}")
+    refuse_unmatchable([rule])
     return rule
 
 
@@ -502,11 +498,8 @@ def _check_numbers(rule: Rule, settings: Mapping[str, object]) -> None:
         raise RuleError(f"follower must be a broker id or *, not {settings['follower']!r}")
 
 
-def warn_if_unmatchable(rules: Iterable[Rule]) -> None:
-    """Log a warning for each rule that can never match.
-
-    The control `fault` refuses such a rule, but the command line and the proxy start with it.
-    """
+def refuse_unmatchable(rules: Iterable[Rule]) -> None:
+    """Raise RuleError for a rule that can never match, unless it is optional."""
     for rule in rules:
-        if reason := never_matches(rule):
-            log.warning("the fault rule %s can never match: %s", rule.name, reason)
+        if not rule.is_optional and (reason := never_matches(rule)):
+            raise RuleError(f"the fault rule {rule.name} can never match: {reason}")

@@ -220,11 +220,11 @@ def plan_cluster(
 
 
 def _startup_rules(spec: ClusterSpec) -> list[str | Mapping[str, Any]]:
-    """Return the spec's fault rules for a `NodePlan`, and warn about those that can never match.
+    """Return the spec's fault rules for a `NodePlan`.
 
-    Raises RuleError if a rule needs something that the cluster lacks.
+    Raises RuleError if a rule can never match, or needs something that the cluster lacks.
     """
-    from klamm.faults.rules import RUN, RuleError, as_json, broker_rules, warn_if_unmatchable
+    from klamm.faults.rules import RUN, RuleError, as_json, broker_rules, refuse_unmatchable
 
     rules, broker_ids = broker_rules(spec.faults), range(spec.first_node_id, spec.first_node_id + (spec.brokers or 1))
     for rule in rules:
@@ -239,7 +239,7 @@ def _startup_rules(spec: ClusterSpec) -> list[str | Mapping[str, Any]]:
             from klamm.control.disruptions.rule_controls import control_of
 
             control_of(rule)
-    warn_if_unmatchable(rules)
+    refuse_unmatchable(rules)
     return [as_json(each) for each in spec.faults]
 
 

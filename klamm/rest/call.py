@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import json
-import logging
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from klamm.client.configs import TOPIC, Setting, describe_configs
@@ -26,12 +25,9 @@ if TYPE_CHECKING:
     from klamm.schemas.lookup import Schemas
     from klamm.server.cluster_client import ClusterClient
 
-log = logging.getLogger(__name__)
-
 R = TypeVar("R")
 
 _CREATION_ATTEMPTS: Final = 3
-_LOGGED_CHARACTERS: Final = 200
 
 
 class RestCall:
@@ -40,7 +36,6 @@ class RestCall:
     def __init__(self, request: Request, path: dict[str, str], cluster: ClusterClient, schemas: Schemas) -> None:
         self.request, self.path, self.cluster, self.schemas = request, path, cluster, schemas.fresh()
         self.parameters = request.parameters()
-        self._has_warned = False
 
     @property
     def base_url(self) -> str:
@@ -99,19 +94,6 @@ class RestCall:
     def aside(self, work: Callable[[], R]) -> Work[R]:
         """Run `work` and return its result. If the request body is large, `work` runs on a worker thread."""
         return self.schemas.aside(work, len(self.request.body))
-
-    def warn_of_ignored(self, tree: Json, used: Collection[str], place: str = "the body") -> None:
-        """Log a warning if `tree` has a non-null field besides the `used` ones."""
-        ignored = next((name for name, value in tree.items() if name not in used and value is not None), None)
-        if ignored is not None:
-            name, effective = ignored[:_LOGGED_CHARACTERS], ", ".join(sorted(used))
-            self.warn(f"the field {name!r} of {place} is ignored; the fields with an effect are {effective}")
-
-    def warn(self, text: str) -> None:
-        """Log a warning about the request, unless it has one already."""
-        if not self._has_warned:
-            self._has_warned = True
-            log.warning("%s %r: %s", self.request.method, self.request.path[:_LOGGED_CHARACTERS], text)
 
     def number(self, name: str) -> int:
         """Parse a numeric path segment. Raises RestError if it is not a number."""

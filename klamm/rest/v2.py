@@ -18,7 +18,7 @@ from klamm.rest.errors import (
     partition_not_found,
     topic_not_found,
 )
-from klamm.rest.values import ENCODERS, Encoder, Json, as_object, check_fields, encoded, optional
+from klamm.rest.values import ENCODERS, Encoder, Json, as_object, check_fields, encoded, optional, refuse_unused
 from klamm.runtime.steps import in_parts
 
 if TYPE_CHECKING:
@@ -107,6 +107,8 @@ def append(call: RestCall) -> Work[Json]:
         raise RestError(415, f"HTTP 415 Unsupported Media Type: expected {known} or application/json")
     body = yield from call.body()
     check_fields(body, _BODY_FIELDS)
+    if form in ENCODERS:
+        refuse_unused(body, ["records"], "a body whose content type has no schema")
     rows = body.get("records")
     if not isinstance(rows, list) or not rows:
         raise RestError(422, 'records must be a list with at least one record, such as [{"value": 1}]')
@@ -118,7 +120,6 @@ def append(call: RestCall) -> Work[Json]:
         raise partition_not_found()
     forms: dict[str, Form | None] = {"key": None, "value": None}
     if form in ENCODERS:
-        call.warn_of_ignored(body, ["records"], "a body whose content type has no schema")
         records = yield from call.aside(lambda: _records(rows, only, dict.fromkeys(forms, ENCODERS[form])))
     else:
         values = call.schema_values(topic_image.name)

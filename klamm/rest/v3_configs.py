@@ -10,7 +10,7 @@ from klamm.http.message import Response
 from klamm.rest.call import RestCall
 from klamm.rest.errors import BAD_REQUEST, RestError
 from klamm.rest.v3_resources import Links, existing_broker, existing_topic, rows_of
-from klamm.rest.values import Json, as_object, optional
+from klamm.rest.values import Json, as_object, optional, refuse_unused
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -98,7 +98,7 @@ def setting_text(value: Any) -> str | None:
 
 def set_config(call: RestCall) -> Work[Response]:
     body = yield from call.body()
-    call.warn_of_ignored(body, ["value"])
+    refuse_unused(body, ["name", "value"])
     if "value" not in body:
         raise RestError(400, "Bad Request: value is required")
     return (yield from _alter(call, [(call.path["name"], setting_text(body["value"]))]))
@@ -111,10 +111,10 @@ def reset_config(call: RestCall) -> Work[Response]:
 def alter_configs(call: RestCall) -> Work[Response]:
     """Alter several configs atomically."""
     body, changes = (yield from call.body()), []
-    call.warn_of_ignored(body, ["data", "validate_only"])
+    refuse_unused(body, ["data", "validate_only"])
     for number, row in enumerate(optional(body, "data", list, "a list") or ()):
         entry = as_object(row, f"data[{number}]")
-        call.warn_of_ignored(entry, ["name", "operation", "value"], f"data[{number}]")
+        refuse_unused(entry, ["name", "operation", "value"], f"data[{number}]")
         operation, value = str(entry.get("operation") or "SET").upper(), entry.get("value")
         if operation not in ("SET", "DELETE") or not entry.get("name"):
             raise RestError(400, f"Bad Request: data[{number}] needs a name, and the operation SET or DELETE")

@@ -14,7 +14,7 @@ from klamm.rest.call import RestCall
 from klamm.rest.errors import RestError, from_kafka, partition_not_found
 from klamm.rest.schema_values import KINDS, SchemaValues
 from klamm.rest.v3_resources import Links
-from klamm.rest.values import ENCODERS, Json, as_object, check_fields, encoded, from_base64, optional
+from klamm.rest.values import ENCODERS, Json, as_object, check_fields, encoded, from_base64, optional, refuse_unused
 from klamm.runtime.steps import Pace, in_parts
 from klamm.schemas.json_text import compact_json
 from klamm.schemas.record_json import PARTS
@@ -89,7 +89,7 @@ def _record(call: RestCall, values: SchemaValues, body: Json, size: int) -> Work
         # A generated client sends every field of the API, with null for those that are not set.
         unset = {name for name in _SCHEMA_FIELDS if tree.get(name) is None}
         _check_not_misplaced(tree, part, "data", used | unset)
-        call.warn_of_ignored(tree, used, part)
+        refuse_unused(tree, used, part)
         if form in ENCODERS:
             data[part] = yield from call.schemas.aside(partial(encoded, ENCODERS[form], tree.get("data")), size)
             described[part] = {"type": form}
@@ -114,7 +114,7 @@ def _record(call: RestCall, values: SchemaValues, body: Json, size: int) -> Work
         if name is None:
             raise RestError(400, f"Bad Request: headers[{number}] has no name")
         _check_not_misplaced(header, f"headers[{number}]", "value", _HEADER_FIELDS)
-        call.warn_of_ignored(header, _HEADER_FIELDS, f"headers[{number}]")
+        refuse_unused(header, _HEADER_FIELDS, f"headers[{number}]")
         headers.append((name, encoded(from_base64, value)))
     partition = optional(body, "partition_id", int, "a number")
     record = NewRecord(partition, data["key"], data["value"], tuple(headers), _timestamp(body.get("timestamp")))

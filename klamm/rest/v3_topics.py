@@ -10,7 +10,7 @@ from klamm.rest.call import RestCall
 from klamm.rest.errors import RestError, partition_not_found
 from klamm.rest.v3_configs import setting_text
 from klamm.rest.v3_resources import Links, existing_broker, existing_topic, rows_of
-from klamm.rest.values import Json, as_object, optional
+from klamm.rest.values import Json, as_object, optional, refuse_unused
 from klamm.runtime.steps import Pace
 from klamm.server.topic_listing import INTERNAL_TOPICS
 
@@ -123,14 +123,14 @@ def _described(links: Links, name: str, partition_count: int, replica_count: int
 
 def create_topic(call: RestCall) -> Work[tuple[int, Json]]:
     links, body = Links(call), (yield from call.body())
-    call.warn_of_ignored(body, _NEW_TOPIC_FIELDS)
+    refuse_unused(body, _NEW_TOPIC_FIELDS)
     name = optional(body, "topic_name", str, "a string")
     if not name:
         raise RestError(400, "Bad Request: topic_name is required")
     configs = []
     for number, row in enumerate(optional(body, "configs", list, "a list") or ()):
         entry = as_object(row, f"configs[{number}]")
-        call.warn_of_ignored(entry, ["name", "value"], f"configs[{number}]")
+        refuse_unused(entry, ["name", "value"], f"configs[{number}]")
         configs.append((str(entry.get("name")), setting_text(entry.get("value"))))
     count = optional(body, "partitions_count", int, "a number")
     replicas = optional(body, "replication_factor", int, "a number")
@@ -150,7 +150,7 @@ def _assignments(call: RestCall, body: Json) -> list[tuple[int, list[int]]]:
     rows = []
     for number, entry in enumerate(optional(body, "replicas_assignments", list, "a list") or ()):
         tree = as_object(entry, f"replicas_assignments[{number}]")
-        call.warn_of_ignored(tree, ["partition_id", "broker_ids"], f"replicas_assignments[{number}]")
+        refuse_unused(tree, ["partition_id", "broker_ids"], f"replicas_assignments[{number}]")
         partition, ids = optional(tree, "partition_id", int, "a number"), optional(tree, "broker_ids", list, "a list")
         if partition is None or not ids or not all(isinstance(each, int) for each in ids):
             raise RestError(400, f"Bad Request: replicas_assignments[{number}] needs partition_id and broker_ids")
@@ -162,7 +162,7 @@ def update_topic(call: RestCall) -> Work[Json]:
     """Increase a topic's partition count."""
     links, topic_image = Links(call), existing_topic(call)
     body = yield from call.body()
-    call.warn_of_ignored(body, ["partitions_count"])
+    refuse_unused(body, ["partitions_count"])
     count = optional(body, "partitions_count", int, "a number")
     if count is None:
         raise RestError(400, "Bad Request: partitions_count is required")

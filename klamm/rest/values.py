@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import base64
 import binascii
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any, Final
 
 from klamm.rest.errors import RestError
 from klamm.schemas.exact_json import json_bytes, write_exact
 
 Json = dict[str, Any]
+
+_DESCRIPTIVE: Final = frozenset({
+    "kind", "metadata", "cluster_id", "topic_name", "broker_id", "is_default", "is_read_only", "is_sensitive", "source",
+    "synonyms", "size",
+})  # fmt: skip
+"""The fields with which Confluent's responses only describe a resource."""
 
 
 def from_json(value: Any) -> bytes:
@@ -66,6 +72,17 @@ def check_fields(tree: Json, known: frozenset[str]) -> None:
     for name in tree:
         if name not in known:
             raise RestError(422, f"Unrecognized field: {name}; expected {', '.join(sorted(known))}")
+
+
+def refuse_unused(tree: Json, used: Collection[str], place: str = "the body") -> None:
+    """Raise RestError for a field that would have no effect.
+
+    Generated clients send every field, with null for those that are not set, and may return what they have read.
+    """
+    for name, value in tree.items():
+        if name not in used and name not in _DESCRIPTIVE and value is not None:
+            effective = ", ".join(sorted(used))
+            raise RestError(400, f"Bad Request: the field {name[:200]!r} of {place} has no effect; use {effective}")
 
 
 def optional(tree: Json, name: str, kind: type, text: str) -> Any:

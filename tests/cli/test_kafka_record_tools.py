@@ -61,12 +61,34 @@ def test_lines_become_records_and_back(cluster: Cluster, tool) -> None:
     assert tool("kafka-console-consumer", "--topic", "lines", "--timeout-ms", "200")[:2] == (0, "")
 
 
+def test_client_properties_take_effect_or_are_refused(cluster, tool):
+    cluster.create_topic("turns", 3)
+    produce = (
+        "kafka-console-producer",
+        "--topic",
+        "turns",
+        "--reader-property",
+        "parse.key=true",
+        "--command-property",
+    )
+    for refused in ("partitioner.class=Mine", "security.protocol=SSL"):
+        assert tool(*produce, refused, "--command-property", "default.api.timeout.ms=1", stdin="k\tv\n")[0] == 1
+    assert cluster.records("turns") == []
+    in_turns = "partitioner.class=org.apache.kafka.clients.producer.RoundRobinPartitioner"
+    assert tool(*produce, in_turns, stdin="k\tv\n" * 3)[0] == 0
+    assert sorted(each.partition for each in cluster.records("turns")) == [0, 1, 2]
+    status, _, err = tool(
+        "kafka-console-consumer", "--topic", "turns", "--command-property", "auto.offset.reset=earliets"
+    )
+    assert status == 1 and "Invalid value earliets for configuration auto.offset.reset" in err
+
+
 def test_reader_properties_give_the_records_of_kafkas_tool(cluster, tool, tmp_path):
     (tmp_path / "reader").write_text("parse.key=true\nkey.separator=\\t\nparse.headers=true\nheaders.delimiter=;")
     reader = ["--reader-config", str(tmp_path / "reader"), "--reader-property", "ignore.error=true"]
-    reader += ["--reader-property", r"headers.separator=\|", "--command-property", "partitioner.class=Mine"]
+    reader += ["--reader-property", r"headers.separator=\|", "--command-property", "interceptor.classes=Mine"]
     _, _, err = tool("kafka-console-producer", "--topic", "read", *reader, stdin="no key\nh;k\tv\na:1|b:2|;v\n")
-    assert "ignores the client setting partitioner.class" in err
+    assert "ignores the client setting interceptor.classes" in err
     assert [(list(each.headers), each.key, each.value) for each in cluster.records("read")] == [
         ([], None, b"no key"),
         ([("h", None)], b"k", b"v"),

@@ -1,5 +1,6 @@
 """Arguments that users often type are understood, or refused with the way out."""
 
+import re
 import subprocess
 import time
 
@@ -40,16 +41,19 @@ def test_durations_as_seconds():
     assert [seconds(text) for text in ("90", "1m30s", "250ms")] == [90, 90, 0.25]
 
 
-def test_deleting_a_setting_with_its_value_is_not_called_accepted(cluster):
+@pytest.mark.parametrize("position", ["4", "@1798900000"])
+def test_a_group_is_not_moved_to_an_unreachable_position(cluster, position):
     server = ("-b", cluster.bootstrap_servers)
-    done = klamm("topics", "alter-config", "orders", "--delete", "retention.ms=259200000", *server)
-    assert (done.status, done.out) == (0, "orders: nothing has changed\n")
-    assert "pass --delete retention.ms," in done.err
-    changes = ("--set", "segment.ms=99999999", "--delete", "retention.ms=259200000")
-    done = klamm("topics", "alter-config", "orders", *changes, *server)
-    assert (done.status, done.out) == (0, "orders: 1 setting accepted\n")
-    assert "so retention.ms is not deleted" in done.err
-    assert "99999999" in klamm("topics", "describe", "orders", *server).out
+    assert klamm("groups", "seek", "unmoved", "--to", position, "--topic", "orders", *server).status == 2
+    assert "unmoved" not in klamm("groups", "list", *server).out
+
+
+def test_a_deletion_that_would_delete_nothing_is_refused(cluster):
+    server = ("-b", cluster.bootstrap_servers)
+    for deleted in ("retention.ms=259200000", "retention.mss"):
+        done = klamm("topics", "alter-config", "orders", "--set", "segment.ms=99999999", "--delete", deleted, *server)
+        assert done.status == 2 and re.search(r"(--delete|mean) retention\.ms[,?]", done.err)
+    assert "99999999" not in klamm("topics", "describe", "orders", *server).out
     done = klamm("kafka-configs", "--alter", "--topic", "orders", "--delete-config", "retention.ms=259200000", *server)
     assert "so retention.ms is not deleted" in done.err
 

@@ -253,25 +253,16 @@ def test_the_proxy_serves_if_stdout_and_stderr_have_no_reader_from_the_start(clu
         (["--listen", ":0", "--to", ":1", "--fault", "method=GET,do=hold"], "method requires api=SchemaRegistry"),
         (["--listen", ":0", "--to", ":1", "--fault", "follower=2,do=hold"], "does not support follower"),
         (["--listen", ":0", "--to", ":1", "--fault", "do=run,control=clear"], "does not support do=run"),
+        (["--listen", ":0", "--to", ":1", "--pace"], "--pace is an option of klamm proxy replay, not"),
+        (["--listen", ":0", "--to", ":1", "--tls-key", "absent"], "--tls-key requires --tls-cert"),
+        (["--listen", ":0", "--to", ":1", "--fault", "api=Fetch,group=g,do=drop"], "no Fetch request names a group"),
+        (["show", "a.trace", "--to", ":1"], "--to is an option of"),
     ],
 )
 def test_refused(arguments: list[str], word: str, capsys: pytest.CaptureFixture[str]) -> None:
     status, _, err = run(*arguments, capsys=capsys)
     assert status == 2
     assert word in err
-
-
-@pytest.mark.posix("a test cannot send Ctrl-C to one child")
-def test_options_without_effect_get_a_warning(cluster: Cluster, tmp_path: Path, capsys) -> None:
-    trace, idle = str(tmp_path / "a.trace"), ["--pace", "--tls-key", "absent", "--fault", "api=Fetch,group=g,do=drop"]
-    proxy = ProxyProcess(tmp_path, cluster.bootstrap_servers, "--record", trace, *idle)
-    assert ask(proxy.address).error_code == 0
-    _, err = proxy.stop()
-    assert "--pace is ignored: it is an option of klamm proxy replay, not" in err
-    assert "--tls-key is ignored: it requires --tls-cert" in err
-    assert "can never match: no Fetch request names a group" in err
-    status, out, err = run("show", trace, "--to", "no address", capsys=capsys)
-    assert (status, "ListGroups" in out, "--to is ignored" in err) == (0, True, True)
 
 
 def test_a_file_that_is_not_there(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

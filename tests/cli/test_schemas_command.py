@@ -42,6 +42,15 @@ def test_schemas_are_checked_registered_and_shown(cluster, monkeypatch):
     assert listed == [{"subject": "a/b", "version": 1, "id": 1, "type": "AVRO"}]
 
 
+@pytest.mark.parametrize("near_miss", ["payments", "payment-value", "Payments-value"])
+def test_check_refuses_a_near_miss_of_a_subject(near_miss):
+    Path("int.avsc").write_text('"int"')
+    run("schemas register payments-value int.avsc")
+    assert "--allow similar-subject" in run(f"schemas check {near_miss} int.avsc", 1)
+    for new in (f"{near_miss} --allow similar-subject", "payments-key", "payments2-value", "payments-dlq-value"):
+        assert run(f"schemas check {new} int.avsc --json")["compatible"] is None
+
+
 def test_check_registers_no_import():
     Path("a.proto").write_text('syntax = "proto3"; import "b.proto"; message A { B b = 1; }')
     Path("b.proto").write_text('syntax = "proto3"; message B {}')

@@ -91,11 +91,9 @@ def test_what_is_wrong_is_told_by_name(arguments, words, tmp_path, monkeypatch):
     assert len(failed.stderr.splitlines()) == 1
 
 
-def test_options_without_effect_get_a_warning(tmp_path: Path) -> None:
-    with started(tmp_path, "--memory", "--fault", "api=Fetch,group=g,do=drop") as (process, _):
-        process.kill()
-        log = process.stderr.read()
-    assert "can never match: no Fetch request names a group" in log
+def test_a_fault_rule_that_can_never_match_is_refused() -> None:
+    refused = run_here("start", "--memory", "--port", "0", "--fault", "api=Fetch,group=g,do=drop")
+    assert refused.returncode == 1 and "can never match: no Fetch request names a group" in refused.stderr
 
 
 def test_memory_with_a_data_directory_is_refused(tmp_path: Path) -> None:

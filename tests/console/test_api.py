@@ -112,13 +112,24 @@ def test_a_filter_searches_the_whole_topic(console: Console) -> None:
     assert json.loads(events["done"]) == {"complete": True}
 
 
-def test_misspelt_parameters_are_named(console):
-    assert console.post("topics", name="misspelt", configs={"cleanup.policy": "compact"})["ignored"] == ["configs"]
-    assert console.post("records", topic="misspelt", value="x", partiton=2)["ignored"] == ["partiton"]
-    assert console.refusal("records", topic="misspelt", key="a", vaule="x")[0] == 400
-    assert "ignored" not in console.post("records", topic="misspelt", key="a")
-    assert console.get("records", topic="misspelt", filtre="y")["ignored"] == ["filtre"]
-    assert "partition is ignored" in console.ask("/api/export?topic=misspelt&partition=0").headers["Warning"]
+def test_misspelt_parameters_are_refused_before_any_change(console):
+    assert console.refusal("topics", name="misspelt", configs={"cleanup.policy": "compact"})[0] == 400
+    console.post("topics", name="misspelt")
+    console.post("records", topic="misspelt", key="a")
+    moving = {"group": "misspelt", "topic": "misspelt", "to": "latest"}
+    for path, body in (
+        ("topic/empty", {"name": "misspelt", "partition": 0}),
+        ("topic/delete", {"name": "misspelt", "dry_run": True}),
+        ("topic/delete?preview=true", {"name": "misspelt"}),
+        ("group/offsets", moving | {"dry_run": True}),
+        ("group/offsets", moving | {"preview": "True"}),
+        ("records", {"topic": "misspelt", "key": "a", "vaule": "x"}),
+    ):
+        assert console.refusal(path, **body)[0] == 400
+    assert len(console.get("records", topic="misspelt")["records"]) == 1
+    assert console.ask("/api/group?id=misspelt").status == 404
+    for query in ("records?topic=misspelt&filtre=y", "export?topic=misspelt&partition=0"):
+        assert console.ask(f"/api/{query}").status == 400
     assert console.ask("/api/export?topic=misspelt&partitions=9").status == 404
 
 

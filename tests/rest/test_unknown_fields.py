@@ -1,4 +1,4 @@
-"""A field in the wrong place never becomes a null, and an ignored field is logged."""
+"""A field in the wrong place never becomes a null, and a field without effect is refused."""
 
 import json
 
@@ -43,12 +43,10 @@ def test_misplaced_content_is_refused(cluster, record):
     assert cluster.records("orders") == []
 
 
-def test_a_tombstone_can_still_be_written(cluster, caplog):
-    caplog.set_level("WARNING", "klamm")
+def test_a_tombstone_can_still_be_written(cluster):
     for value in (None, {"type": "JSON"}, {"type": "JSON", "data": None}, {"type": "JSON", "schema_id": None}):
         assert send(cluster, "V3/topics/deleted/records", {"value": value}).json["error_code"] == 200
     assert [record.value for record in cluster.records("deleted")] == [None] * 4
-    assert "is ignored" not in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -58,12 +56,21 @@ def test_a_tombstone_can_still_be_written(cluster, caplog):
         ("PATCH", "V3/topics/orders", {"partitions_count": 2, "validate_only": True}, "validate_only"),
         ("PUT", "V3/topics/orders/configs/segment.ms", {"value": 600000, "unit": "s"}, "unit"),
         ("POST", "V3/topics/orders/configs:alter", {"data": [{"name": "segment.ms", "value": 700000, "op": 1}]}, "op"),
-        ("POST", "V3/topics/other/records", {"value": {"type": "JSON", "data": 1, "schema_id": 1}}, "schema_id"),
+        ("POST", "V3/topics/orders/records", {"value": {"type": "JSON", "data": 1, "schema_id": 1}}, "schema_id"),
         ("POST", "/topics/other", {"value_schema_id": 1, "records": [{"value": 1}]}, "value_schema_id"),
     ],
 )
-def test_an_ignored_field_is_accepted_with_one_warning(cluster, caplog, method, path, body, field):
-    caplog.set_level("WARNING", "klamm")
-    assert send(cluster, path, body, method).status < 300
-    (warning,) = [message for message in caplog.messages if "is ignored" in message]
-    assert f"the field '{field}'" in warning
+def test_a_field_without_effect_is_refused(cluster, method, path, body, field):
+    result = send(cluster, path, body, method).json
+    assert result["error_code"] == 400 and f"the field '{field}'" in result["message"]
+    topics = send(cluster, "V3/topics", None, "GET").json["data"]
+    assert {each["topic_name"]: each["partitions_count"] for each in topics if each["topic_name"][0] != "_"} == {
+        "orders": 1,
+        "deleted": 1,
+    }
+    assert cluster.records("orders") == []
+
+
+def test_a_setting_can_be_returned_as_it_was_read(cluster):
+    path = "V3/topics/deleted/configs/segment.ms"
+    assert send(cluster, path, send(cluster, path, None, "GET").json | {"value": 600000}, "PUT").status == 204

@@ -257,11 +257,10 @@ test("the startup rule of a cluster that nothing stops fails a file in Jest, and
   }
 });
 
-test("options that are no object are never ignored in silence", async (t) => {
-  for (const options of [() => false, "paid", [5]]) {
+test("options that are no object are refused", async () => {
+  for (const options of [() => false, "paid", [5], 5]) {
     await assert.rejects(cluster.records("orders", options), /the options must be an object/);
   }
-  assert.match(await warningsOf(t, () => cluster.records("orders", 5)), /the options must be an object.*not 5; they are ignored/);
 });
 
 test("a wait that outlives its cluster asks whether an await is missing", async () => {

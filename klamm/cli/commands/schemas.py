@@ -7,10 +7,12 @@ import json
 import os
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote
 
+from klamm.cli.allowing import add_allow_argument
 from klamm.cli.commands.parts import (
     AUTO_REGISTRY,
     REGISTRY_VARIABLE,
@@ -26,6 +28,7 @@ from klamm.cli.commands.registry_choice import connect_registry
 from klamm.cli.commands.registry_client import RegistryClient
 from klamm.cli.commands.schema_files import SchemaFiles
 from klamm.cli.connecting import DEFAULT_SERVER, SERVER_VARIABLE, report, run_reporting
+from klamm.findings import Finding, Kind
 from klamm.schemas.files.registering import subject_path, without_schema_text
 from klamm.schemas.lookup import NoSchemaError
 from klamm.schemas.record_json import SCHEMA_TYPES
@@ -79,6 +82,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         kinds = sorted(SCHEMA_TYPES.values())
         sub.add_argument("--type", type=str.upper, choices=kinds, help="its type (default: by the file's extension)")
         add_include_argument(sub)
+    add_allow_argument(check, Kind.SIMILAR_SUBJECT)
     level = add("level", _level, "show or set the compatibility level of a subject, or the registry's default")
     level.add_argument("subject", metavar="SUBJECT", nargs="?", type=not_empty, help=subject)
     change = level.add_mutually_exclusive_group()
@@ -155,6 +159,8 @@ def _check(registry: RegistryClient, args: argparse.Namespace) -> int:
     versions = f"{subject_path(args.subject)}/versions"
     level = _level_of(registry, args.subject)
     has_versions = bool(registry.find(versions))
+    if not has_versions:
+        args.allow.enforce(_near_misses(registry, args.subject))
     # For a new subject, a registry either validates the schema or responds with 404.
     ask = registry.ask if has_versions else registry.find
     result: dict[str, Any] | None
@@ -180,6 +186,18 @@ def _check(registry: RegistryClient, args: argparse.Namespace) -> int:
     causes = [without_schema_text(each) for each in reasons if not each.startswith("{oldSchema: ")]
     _print(args, row, [f"{args.file} {verdict}", *(f"  {line}" for each in causes for line in each.splitlines())])
     return 1 if compatible is False else 0
+
+
+def _near_misses(registry: RegistryClient, subject: str) -> list[Finding]:
+    """Return a finding if a subject without versions is evidently meant as one that exists."""
+    from klamm.control.names import is_clear_typo
+
+    with suppress(NoSchemaError):  # the user may not list the subjects
+        for known in sorted(registry.ask("/subjects"), reverse=True):  # -value before -key
+            if known in (f"{subject}-value", f"{subject}-key") or is_clear_typo(subject, known):
+                text = f"there is no subject {subject}, so nothing would be compared. The registry has {known}"
+                return [Finding(Kind.SIMILAR_SUBJECT, text)]
+    return []
 
 
 def _config_path(subject: str | None) -> str:

@@ -24,7 +24,7 @@ from klamm.cli.commands.parts import run as run
 from klamm.cli.connecting import report
 from klamm.client import topics
 from klamm.client.blocking import Client
-from klamm.client.configs import TOPIC, alter_configs
+from klamm.client.configs import TOPIC, alter_configs, describe_configs
 from klamm.client.offsets import log_ranges
 from klamm.client.positions import locate_in_log
 from klamm.client.routing import find_topic, partitions_of
@@ -153,11 +153,10 @@ def _alter_config(client: Client, args: argparse.Namespace) -> int:
     changes = [*dict(args.set).items(), *dict.fromkeys(deleted).items()]
     if not changes:
         raise ValueError("alter-config requires --set KEY=VALUE or --delete KEY")
-    with_values = {entry for entry in deleted if "=" in entry}  # a broker accepts these, and deletes nothing
-    for entry in sorted(with_values):
-        key = entry.partition("=")[0]
-        report(f"--delete takes a name without a value, so {key} is not deleted: pass --delete {key}, or use --set")
-    _warn_of_misspelled_settings([name for name in deleted if name not in with_values])
+    for key, equals, _ in (entry.partition("=") for entry in deleted):
+        if equals:  # a broker accepts this, and deletes nothing
+            raise ValueError(f"--delete takes a name without a value: pass --delete {key}, or use --set")
+    _refuse_misspelled_settings(client, args.topics[0], deleted)
 
     def alter(name: str) -> Row:
         client.run(alter_configs(TOPIC, name, changes))
@@ -165,16 +164,14 @@ def _alter_config(client: Client, args: argparse.Namespace) -> int:
 
     rows, status = for_each(args.topics, alter)
     # The broker does not say whether a setting had another value before, so the line does not say "changed".
-    accepted_count = len(changes) - len(with_values)
-    outcome = f"{counted(accepted_count, 'setting')} accepted" if accepted_count else "nothing has changed"
-    show(args, rows, f"{{name}}: {outcome}")
+    show(args, rows, f"{{name}}: {counted(len(changes), 'setting')} accepted")
     return status
 
 
-def _warn_of_misspelled_settings(names: list[str]) -> None:
-    """Warn of names that are close to one of Kafka's, because a broker accepts the deletion of any setting.
+def _refuse_misspelled_settings(client: Client, topic: str, names: list[str]) -> None:
+    """Raise ValueError for names that are close to one of Kafka's. A broker accepts the deletion of any setting.
 
-    Other unknown names get no warning, because vendors add settings such as `confluent.value.schema.validation`.
+    Other unknown names are accepted, because vendors add settings such as `confluent.value.schema.validation`.
     """
     from difflib import get_close_matches
 
@@ -183,8 +180,9 @@ def _warn_of_misspelled_settings(names: list[str]) -> None:
     known = definitions.definitions(definitions.TOPIC)
     for name in names:
         similar = get_close_matches(name, known, n=1, cutoff=_TYPO_SIMILARITY)
-        if similar and name not in known:
-            report(f"Apache Kafka has no topic setting {name}; did you mean {similar[0]}?")
+        # A newer broker may have a setting that klamm does not know.
+        if similar and name not in known and not client.run(describe_configs(TOPIC, [topic], keys=[name])).get(topic):
+            raise ValueError(f"{topic} has no setting {name}; did you mean {similar[0]}?")
 
 
 def _add_partitions(client: Client, args: argparse.Namespace) -> int:

@@ -60,8 +60,9 @@ def run(name: str, arguments: Sequence[str]) -> int:
     printer = None
     try:
         printer = printer_of(args, RecordText(text_properties(args)).of)
-        with connect(name, args.bootstrap_server, args.command_config) as client:
-            return printer.run(client, _consumer(client, args))
+        settings = client_properties(args.command_property + args.consumer_property, args.command_config)
+        with connect(name, args.bootstrap_server, args.command_config, settings) as client:
+            return printer.run(client, _consumer(client, args, settings))
     except (ValueError, KafkaError, ProtocolError) as error:
         print(failure_text(error), file=sys.stderr)
         return 1
@@ -88,8 +89,7 @@ def _check(parser: ToolParser, args: argparse.Namespace) -> None:
     args.command_config = args.command_config or getattr(args, "consumer.config")
 
 
-def _consumer(client: Client, args: argparse.Namespace) -> Consumer:
-    settings = client_properties(args.command_property + args.consumer_property, args.command_config)
+def _consumer(client: Client, args: argparse.Namespace, settings: dict[str, str]) -> Consumer:
     level = args.isolation_level or settings.get("isolation.level", "read_uncommitted")
     is_committed = level.lower() == "read_committed"
     group_id = args.group or settings.get("group.id")
@@ -127,7 +127,12 @@ def _reset_position(reset: str) -> Position:
         if age_ms is None or age_ms < 0:
             raise ToolError(f"auto.offset.reset={reset} needs a duration in ISO 8601, such as by_duration:PT30M")
         return Position("time", max(int(time.time() * 1000) - age_ms, 0))
-    if kind not in ("earliest", "latest"):
+    if kind not in ("earliest", "latest", "none"):
+        raise ToolError(
+            f"Invalid value {reset} for configuration auto.offset.reset: The value must be either 'earliest', "
+            "'latest', 'none' or of the format 'by_duration:<PnDTnHnMn.nS.>'."
+        )
+    if kind == "none":
         print(f"auto.offset.reset={reset} is not supported, so latest is used", file=sys.stderr)
     return Position("earliest" if kind == "earliest" else "latest")
 

@@ -8,6 +8,7 @@ import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import chain
 from typing import Final
 
@@ -43,7 +44,7 @@ OPTIONS: Final = {
     ),
     "property": ("KEY=VALUE...", "the same as --reader-property"),
     "reader-config": ("FILE", "a properties file with reader properties"),
-    "command-property": ("KEY=VALUE...", "a client setting: acks, compression.type"),
+    "command-property": ("KEY=VALUE...", "a client setting, such as acks, compression.type or security.protocol"),
     "producer-property": ("KEY=VALUE...", "the same as --command-property"),
     "producer.config": ("FILE", "the same as --command-config"),
     "broker-list": ("HOST:PORT", "the same as --bootstrap-server, as before Kafka 4"),
@@ -51,6 +52,13 @@ OPTIONS: Final = {
     **dict.fromkeys(_WITHOUT_EFFECT, ("N", "has no effect")),
     "max-block-ms": ("MS", "how long to wait for the topic (default: 60000)"),
 }
+_IGNORES_KEYS: Final = {
+    "": False,
+    "org.apache.kafka.clients.producer.internals.DefaultPartitioner": False,
+    "org.apache.kafka.clients.producer.RoundRobinPartitioner": True,
+    "org.apache.kafka.clients.producer.UniformStickyPartitioner": True,
+}
+"""Kafka's own partitioners, of this and earlier releases."""
 _LINE_END: Final = rb"\r\n|\r(?!\Z)|\n"
 r"""The regex for a line end. It does not match a \r at the end of a chunk, because the next chunk may begin with \n."""
 
@@ -92,6 +100,10 @@ class LineFormat:
         if self.has_key:
             key, line = self._split(line, self.key_separator, "key separator", number)
         return NewRecord(None, self._or_null(key), self._or_null(line), self._headers(self._or_null(headers), number))
+
+    def in_turns(self, partition_count: int, line: bytes, number: int) -> NewRecord:
+        """Parse a line into a record for the next partition, whatever its key."""
+        return self.record(line, number)._replace(partition=(number - 1) % partition_count)
 
     def _headers(self, text: bytes | None, number: int) -> Headers:
         entries = self.headers_separator.split(text or b"")
@@ -136,16 +148,19 @@ def run(name: str, arguments: Sequence[str]) -> int:
     parser.require(args, "bootstrap-server", "topic")
     try:
         form = LineFormat.of(properties(args.reader_property + args.property, args.reader_config))
-        acks, compression = _settings(args)
-        with connect(name, args.bootstrap_server, args.command_config) as client:
+        settings = client_properties(args.command_property + args.producer_property, args.command_config)
+        (acks, compression), ignores_keys = _settings(args, settings), _ignores_keys(settings)
+        with connect(name, args.bootstrap_server, args.command_config, settings) as client:
             client.retry_s = int(args.max_block_ms or 60_000) / 1000
             lines = split_lines(_prompted(), _LINE_END)
             if first := next(lines, None):  # without input, no topic is created
-                client.run(find_topic(args.topic, is_creating=True))
+                count = len(client.run(find_topic(args.topic, is_creating=True)).leaders)
                 producer = Producer(args.topic, random.getrandbits(31), acks=acks, compression=compression)
                 if acks == -1:
                     client.run(producer.make_idempotent())
-                line_producer = LineProducer(client, producer, form.record)
+                line_producer = LineProducer(
+                    client, producer, partial(form.in_turns, count) if ignores_keys else form.record
+                )
                 for part in chain([first], lines):
                     line_producer.send(part)
         return 0
@@ -154,9 +169,15 @@ def run(name: str, arguments: Sequence[str]) -> int:
         return 1
 
 
-def _settings(args: argparse.Namespace) -> tuple[int, int]:
+def _ignores_keys(settings: Mapping[str, str]) -> bool:
+    """Return whether the settings choose a partitioner that does not hash keys. Raises ToolError for the user's own."""
+    if (name := settings.get("partitioner.class", "")) not in _IGNORES_KEYS:
+        raise ToolError(f"Invalid value {name} for configuration partitioner.class: Class {name} could not be found.")
+    return _IGNORES_KEYS[name] or (not name and settings.get("partitioner.ignore.keys", "").lower() == "true")
+
+
+def _settings(args: argparse.Namespace, settings: Mapping[str, str]) -> tuple[int, int]:
     """Return the `acks` value and the compression codec id."""
-    settings = client_properties(args.command_property + args.producer_property, args.command_config)
     acks = args.request_required_acks or settings.get("acks", "all")
     if acks not in ("all", "-1", "0", "1"):
         raise ToolError(f"Invalid value {acks} for configuration acks: String must be one of: all, -1, 0, 1")

@@ -65,8 +65,7 @@ def run(name: str, arguments: Sequence[str]) -> int:
         settings = client_properties(args.command_property + args.consumer_property, config_file)
         consumer = _consumer(args, settings)
         printer = printer_of(args, _formatter(args, consumer))
-        client_id = {"client.id": settings.get("client.id", _DEFAULT_ID)}
-        with connect(name, args.bootstrap_server, config_file, client_id) as client:
+        with connect(name, args.bootstrap_server, config_file, {"client.id": _DEFAULT_ID} | settings) as client:
             return printer.run(client, consumer)
     except (ValueError, KafkaError, ProtocolError) as error:
         print(failure_text(error), file=sys.stderr)

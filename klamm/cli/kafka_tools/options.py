@@ -143,7 +143,7 @@ def topic_pattern(text: str) -> re.Pattern[str]:
 _IGNORED_SETTINGS: Final = frozenset(
     {
         "allow.auto.create.topics", "exclude.internal.topics", "group.instance.id", "interceptor.classes",
-        "partition.assignment.strategy", "partitioner.class", "partitioner.ignore.keys", "transactional.id",
+        "partition.assignment.strategy", "transactional.id",
     }
 )  # fmt: skip
 CONNECTION_OPTIONS: Final[Mapping[str, tuple[str | None, str]]] = {
@@ -206,10 +206,6 @@ def client_properties(entries: Sequence[str], file: str | None) -> dict[str, str
     settings = {name: value.strip() for name, value in properties(entries, file).items()}
     for name in sorted(settings.keys() & _IGNORED_SETTINGS):
         print(f"klamm ignores the client setting {name}", file=sys.stderr)
-    for entry in entries:
-        name = entry.partition("=")[0].strip()
-        if name.startswith(("security.", "sasl.", "ssl.")):
-            print(f"klamm reads {name} only from the file of --command-config", file=sys.stderr)
     return settings
 
 

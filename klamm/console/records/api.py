@@ -217,7 +217,7 @@ class Records:
         yield from scan.prepare()
         headers = [("Content-Disposition", f'attachment; filename="{query.topic}.{kind}"')]
         warnings = yield from self._first_filter_warnings(parameters, query._replace(partitions=list(scan.ends)))
-        warnings += [f"the parameter {name} is ignored" for name in parameters.unused()]
+        parameters.refuse_unused()
         for reason, indexes in scan.left_out.items():
             warning = f"the export of {query.topic} leaves out partitions {reason}: {_joined(indexes)}"
             log.warning("%s", warning)
