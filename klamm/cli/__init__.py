@@ -4,13 +4,12 @@ Begin with `main.py`. `start.py` runs brokers; `commands/` and `kafka_tools/` ta
 """
 
 import argparse
-import sys
 
 
-class StoreLast(argparse.Action):
-    """Stores an option's value, and warns if that replaces an earlier one. Use it if users expect values to add up."""
+class StoreOnce(argparse.Action):
+    """Stores an option's value, and refuses a second one. Use it if users may expect the values to add up."""
 
     def __call__(self, parser: object, args: argparse.Namespace, values: object, option: str | None = None) -> None:
-        if earlier := getattr(args, self.dest):
-            print(f"klamm: only the last {option} counts, so {earlier!r} is ignored", file=sys.stderr)
+        if (earlier := getattr(args, self.dest)) and earlier != values:
+            raise argparse.ArgumentError(self, f"can be given only once, so {earlier!r} would be ignored")
         setattr(args, self.dest, values)

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from klamm.cli import StoreLast
+from klamm.cli import StoreOnce
 from klamm.cli.connecting import report
 from klamm.explore.options import APPLICATION, VARIABLES, ExploreError, Options
 from klamm.system.command_lines import join_command
@@ -65,7 +65,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument_group("the application").add_argument
     add(
         "--seed",
-        action=StoreLast,
+        action=StoreOnce,
         metavar="FILE",
         help="the topics and input records: TOML, JSON, or lines of 'klamm consume --json'",
     )

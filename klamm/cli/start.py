@@ -10,7 +10,7 @@ import sys
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli import StoreLast
+from klamm.cli import StoreOnce
 from klamm.launch.logs import configure
 from klamm.launch.node import NodeInProcess
 from klamm.launch.plan import plan_cluster
@@ -169,7 +169,7 @@ def _add_test_arguments(parser: argparse.ArgumentParser) -> None:
     )
     group.add_argument(
         "--seed",
-        action=StoreLast,
+        action=StoreOnce,
         metavar="FILE",
         help="load topics, groups, schemas and records at startup: TOML, JSON, or lines of 'klamm consume --json'",
     )

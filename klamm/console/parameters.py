@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from functools import partial
-from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.positions import parse_time
@@ -44,22 +43,11 @@ class Parameters:
         self._used.add(name)
         return self._values.get(name, default)
 
-    def accept(self, *names: str) -> None:
-        """Do not count these parameters as unused."""
-        self._used.update(names)
-
-    def has(self, name: str) -> bool:
-        """Return whether the request has this parameter, even if it is null."""
-        return name in self._values
-
-    def unused(self) -> list[str]:
-        """Return the first few parameters that no getter has read. They have had no effect, and may be misspelt."""
-        return [name[:100] for name in islice((name for name in self._values if name not in self._used), 10)]
-
     def refuse_unused(self) -> None:
         """Raise ConsoleError if a parameter has had no effect. A route that changes something uses `refuse_unknown`."""
-        if names := self.unused():
-            raise ConsoleError(400, f"the parameter {names[0]!r} has no effect here: correct or remove it")
+        for name in self._values:
+            if name not in self._used:
+                raise ConsoleError(400, f"the parameter {name[:100]!r} has no effect here: correct or remove it")
 
     def refuse_unknown(self, known: Collection[str]) -> None:
         for name in self._values:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -25,9 +26,12 @@ if TYPE_CHECKING:
     from klamm.schemas.lookup import Schemas
     from klamm.server.cluster_client import ClusterClient
 
+log = logging.getLogger(__name__)
+
 R = TypeVar("R")
 
 _CREATION_ATTEMPTS: Final = 3
+_LOGGED_CHARACTERS: Final = 200
 
 
 class RestCall:
@@ -36,6 +40,7 @@ class RestCall:
     def __init__(self, request: Request, path: dict[str, str], cluster: ClusterClient, schemas: Schemas) -> None:
         self.request, self.path, self.cluster, self.schemas = request, path, cluster, schemas.fresh()
         self.parameters = request.parameters()
+        self._has_warned = False
 
     @property
     def base_url(self) -> str:
@@ -94,6 +99,12 @@ class RestCall:
     def aside(self, work: Callable[[], R]) -> Work[R]:
         """Run `work` and return its result. If the request body is large, `work` runs on a worker thread."""
         return self.schemas.aside(work, len(self.request.body))
+
+    def warn(self, text: str) -> None:
+        """Log a warning about the request, unless it has one already."""
+        if not self._has_warned:
+            self._has_warned = True
+            log.warning("%s %r: %s", self.request.method, self.request.path[:_LOGGED_CHARACTERS], text)
 
     def number(self, name: str) -> int:
         """Parse a numeric path segment. Raises RestError if it is not a number."""

@@ -220,6 +220,9 @@ class Cluster(Controls["testing.Fault"]):
     """Whether this process may have made a check for absence."""
     _has_block_failed = False
 
+    _owner = 0
+    """The id of the process that started the cluster."""
+
     def __init__(
         self,
         *,
@@ -288,8 +291,6 @@ class Cluster(Controls["testing.Fault"]):
         self._spec = self._spec._replace(features=dict(self._spec.features))  # a plain dict, so that it can be pickled
         self._process = process
         self._host: ClusterThread | ClusterProcess | None = None
-        self._owner = 0
-        """The id of the process that started the cluster."""
         self._nodes: dict[int, ClusterNode] = {}
         self._supervisor: Supervisor | None = None
 

@@ -96,6 +96,11 @@ def test_a_fault_rule_that_can_never_match_is_refused() -> None:
     assert refused.returncode == 1 and "can never match: no Fetch request names a group" in refused.stderr
 
 
+def test_a_second_seed_is_refused() -> None:
+    refused = run_here("start", "--seed", "a.toml", "--seed", "b.toml")
+    assert refused.returncode == 2 and "'a.toml' would be ignored" in refused.stderr
+
+
 def test_memory_with_a_data_directory_is_refused(tmp_path: Path) -> None:
     refused = run_here("start", "--memory", "--data-dir", str(tmp_path / "d"))
     assert (refused.returncode, list(tmp_path.iterdir())) == (1, [])

@@ -124,6 +124,7 @@ def test_misspelt_parameters_are_refused_before_any_change(console):
         ("group/offsets", moving | {"dry_run": True}),
         ("group/offsets", moving | {"preview": "True"}),
         ("records", {"topic": "misspelt", "key": "a", "vaule": "x"}),
+        ("records", {"topic": "misspelt", "value": "x", "partiton": 2}),
     ):
         assert console.refusal(path, **body)[0] == 400
     assert len(console.get("records", topic="misspelt")["records"]) == 1

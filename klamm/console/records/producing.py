@@ -67,6 +67,7 @@ class Producing:
 
         A finding is refused with status 409, unless the field `allow` lists its kind.
         """
+        _check_fields(parameters)
         with closing(_lookups(cluster, parameters)) as lookups:
             return (yield from self._produce(cluster, lookups, parameters))
 
@@ -80,7 +81,6 @@ class Producing:
         now_ms = cluster.broker.kafka_clock.time_ms()
         timestamp = parameters.number("timestamp", now_ms)
         given_ms = None if timestamp == now_ms else timestamp
-        _refuse_accidental_tombstone(parameters)
         producer, records, size = Producer(topic.name, 0), list[NewRecord](), 0
         for number in range(copies):
             copy = number if copies > 1 else None  # a single record may be a resent one that contains a literal {{n}}
@@ -106,7 +106,7 @@ class Producing:
 
     def encode(self, cluster: Cluster, parameters: Parameters) -> Work[Json]:
         """Return the key, value and headers that `produce` would send, in base64."""
-        parameters.accept("partition", "copies", "timestamp")
+        _check_fields(parameters)
         name = parameters.text("topic", "")
         topic = cluster.image.topics.by_name.get(name)
         plan = WritePlan(name, len(topic.partitions) if topic else 1, is_empty=topic is None)
@@ -148,11 +148,8 @@ def _lookups(cluster: Cluster, parameters: Parameters) -> ClusterClient:
     return own.for_user(parameters.request).retrying_for(0)
 
 
-def _refuse_accidental_tombstone(parameters: Parameters) -> None:
-    """Refuse a record that has an unknown field in place of its value. Call it after reading all other fields."""
-    unknown = [name for name in parameters.unused() if name != "key"]
-    if unknown and not parameters.has("value"):
-        raise ConsoleError(400, f'unknown field {unknown[0]!r}, and no "value": for a tombstone, send "value": null')
+def _check_fields(parameters: Parameters) -> None:
+    parameters.refuse_unknown(["topic", "partition", "key", "value", "headers", "timestamp", "copies", "allow"])
 
 
 def _example(schemas: Schemas, codec: Codec) -> Work[str]:
