@@ -82,7 +82,7 @@ def refuse_unreachable(position: Position, offsets: Mapping[TopicPartition, int]
     if position.kind == "offset" and offsets and max(offsets.values()) < value:
         raise ValueError(
             f"offset {value} is after the end of every partition, and the highest end is {max(offsets.values())}. "
-            "Write the end as latest, and a time as 2026-12-24T18:00Z"
+            "Name the end instead, or write a time as 2026-12-24T18:00Z"
         )
 
 
