@@ -51,7 +51,9 @@ class Kind(Enum):
         return self.name.lower().replace("_", "-")
 
 
-AT_STARTUP: Final = (Kind.RESEEDING, Kind.PUBLIC_PASSWORDS, Kind.MISSING_PROTECTION)
+IN_SEEDS: Final = (Kind.FOREIGN_SCHEMA, Kind.KEY_PLACEMENT, Kind.RETENTION, Kind.UNCHECKED_SCHEMA, Kind.RESEEDING)
+"""The kinds that a seed's key `allow` accepts."""
+AT_STARTUP: Final = (*IN_SEEDS, Kind.PUBLIC_PASSWORDS, Kind.MISSING_PROTECTION)
 """The kinds that the cluster option `allow` accepts."""
 
 
