@@ -291,8 +291,9 @@ class Controls(ABC, Generic[FaultHandle]):
 
         Args:
             topic: The topic's name.
-            value: The value of a single record. Bytes and strings are written as they are, None is a tombstone, and
-                anything else is written as JSON.
+            value: The value of a single record. Bytes and strings are written as they are, and None is a tombstone.
+                A mapping or list is encoded with the topic's subject, if the cluster's Schema Registry has one.
+                Anything else is written as JSON.
             key: The key, in the same forms as a value.
             headers: The headers, by name.
             partition: The partition. By default, the key selects it as in the Java client, and records without a key
@@ -303,7 +304,8 @@ class Controls(ABC, Generic[FaultHandle]):
                 The other arguments are the defaults for those fields.
             key_schema: Serialize the key with this schema of the Schema Registry.
             value_schema: Serialize the value with this schema of the Schema Registry. In Python, either schema can also
-                be the `Path` of a file, which is registered first.
+                be the `Path` of a file, which is registered first. `"none"` writes plain JSON although the topic has
+                a subject.
             serialize: If false, write the value unchanged after the id of `value_schema`, so that it need not match
                 the schema.
             transaction: Write the records in a transaction, and leave it in this state. The marker of a committed or

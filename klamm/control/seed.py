@@ -1,15 +1,16 @@
-"""`Seed`: the topics, groups, schemas and records of a new cluster. `topic_data/seeding.py` creates them."""
+"""`Seed`: the topics, groups, schemas and records of a new cluster. `topic_data/seed_startup.py` applies it."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
+    from klamm.findings import Kind
     from klamm.schemas.files.loading import LoadedSchema
 
 _FORM: Final = "NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]], such as orders:6"
@@ -46,9 +47,12 @@ class Seed(NamedTuple):
     """The initial content of a cluster.
 
     `schemas` has each subject with a request body or with files, in the order of registration. `records` is keyed by
-    topic. A record that uses a schema is kept as a dict in the format of `klamm produce --json`, because it can only be
-    encoded once the schema is registered. If the seed is in JSON Lines, `line_numbers` has the line of each record, by
-    topic, and `guessed_counts` names the topics whose partition count only follows from those lines.
+    topic. A record that may use a schema is kept as a dict in the format of `klamm produce --json`, because it can only
+    be encoded once the schema is registered. If the seed is in JSON Lines, `line_numbers` has the line of each record,
+    by topic, and `guessed_counts` names the topics whose partition count only follows from those lines.
+
+    `in_tables` names the topics that a table declares. A table can have settings and records, so leaving them out
+    removes them, whereas `--topic orders` says nothing about them.
     """
 
     topics: Sequence[NewTopic] = ()
@@ -57,6 +61,19 @@ class Seed(NamedTuple):
     line_numbers: Mapping[str, Sequence[int]] = {}
     guessed_counts: Sequence[str] = ()
     groups: Sequence[NewGroup] = ()
+    in_tables: Collection[str] = ()
+    allowed: frozenset[Kind] = frozenset()
+
+
+def implied_schema_parts(fields: Mapping[str, Any]) -> list[str]:
+    """Return which of "key" and "value" a topic's subject would encode: objects for which no schema is chosen."""
+    return [
+        part
+        for part in ("key", "value")
+        if isinstance(data := fields.get(part), Mapping | list | tuple)
+        and f"{part}_schema" not in fields
+        and not (isinstance(data, Mapping) and data.keys() == {"base64"})
+    ]
 
 
 def new_group(name: str, group_type: str | None, config: Mapping[str, str]) -> NewGroup:

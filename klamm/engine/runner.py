@@ -12,7 +12,7 @@ from typing import Final
 
 from klamm.control.disruptions.faults import adopt
 from klamm.control.errors import ControlError
-from klamm.control.topic_data.seeding import create_seed
+from klamm.control.topic_data.seed_startup import apply_seed
 from klamm.engine.choice import AUTO, CONTAINERS, JARS, KafkaChoice
 from klamm.engine.container import Container, engine_is_missing
 from klamm.engine.controlled_cluster import ControlledKafka
@@ -104,7 +104,7 @@ class KafkaRunner(Runner):
             await call.wait_for_metadata()
             await cluster.start_observing(call)
             if self._seed is not None:
-                await create_seed(self._seed, call)
+                await apply_seed(self._seed, call, is_stored=False)
         except ControlError as error:
             raise ValueError(error.message) from None
         except TimeoutError:

@@ -46,7 +46,7 @@ async def take_control(
 
         await adopt(cluster, plan.spec.faults)
     if plan.seed is not None:
-        await _create_seed(cluster, plan.seed, timeout_s)
+        await _apply_seed(cluster, plan.seed, timeout_s, is_stored=not plan.spec.memory)
     cluster.holds_restarted = has_controls
     for node in nodes:
         node.plan = node.plan._replace(holds_clients=has_controls and node.serving.is_broker)
@@ -124,15 +124,15 @@ def _await_rules(nodes: Sequence[NodeRunner]) -> None:
         node.plan = node.plan._replace(faults=(), awaits_rules=node.serving.is_broker)
 
 
-async def _create_seed(cluster: ControlledCluster, seed: Seed, timeout_s: float) -> None:
-    from klamm.control.topic_data.seeding import create_seed
+async def _apply_seed(cluster: ControlledCluster, seed: Seed, timeout_s: float, *, is_stored: bool) -> None:
+    from klamm.control.topic_data.seed_startup import apply_seed
 
     cluster.seed, call = seed, cluster.new_call(timeout_s)
     if not any(node.serving.is_broker for node in call.started):
         log.info("this node is only a controller: it leaves the declared topics to the brokers")
         return
     try:
-        await create_seed(seed, call)
+        await apply_seed(seed, call, is_stored=is_stored)
         if seed.groups:
             await call.run_on_brokers(_forget_group_events)
         await call.run_on_brokers(admit_clients)

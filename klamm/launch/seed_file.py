@@ -7,9 +7,18 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import closing
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.control.seed import DECODED_LINE_ADVICE, NewGroup, NewTopic, Seed, new_group, parse_group
+from klamm.control.seed import (
+    DECODED_LINE_ADVICE,
+    NewGroup,
+    NewTopic,
+    Seed,
+    implied_schema_parts,
+    new_group,
+    parse_group,
+)
 from klamm.launch.spec import group_list, setting_texts
 from klamm.schemas.exact_json import Number
 from klamm.schemas.exported_records import CSV_HEADER
@@ -19,12 +28,13 @@ from klamm.system.text_files import MIB, decode_text, read_chunks, read_text, un
 
 if TYPE_CHECKING:
     from klamm.client.producing import NewRecord
+    from klamm.findings import Kind
     from klamm.schemas.files.loading import LoadedSchema
 
 _SEED_BYTES_MAX: Final = 1024 * MIB
 _JSON_ARRAY: Final = r"""\s*\[\s*(?:[{\]]|(?:"[^"\n]*"|[\w.-]+)\s*,)"""
 """The start of an array, such as `[{` or `["a",`. A TOML table's header also starts with a bracket."""
-_SEED_START: Final = r"""(?:\s++|#.*+)*+(?:\Z|\{|\[*+\s*+["']?(?:topics|schemas|groups))"""
+_SEED_START: Final = r"""(?:\s++|#.*+)*+(?:\Z|\{|\[*+\s*+["']?(?:topics|schemas|groups|allow))"""
 """The start of any seed: after comments, a JSON object or one of the TOML keys."""
 _List: Final = list | tuple
 _TOPIC_KEYS: Final = {
@@ -47,15 +57,15 @@ _SCHEMA_KEYS: Final = {
 _EXPECTED: Final = {str: "a string", int: "a number from 1", Mapping: "a table", _List: "a list"}
 
 
-def read_seed(path: str) -> Seed:
+def read_seed(path: str, *, has_registry: bool = False) -> Seed:
     """Read and validate a seed file. Raises ValueError or OSError."""
     try:
         text = _read_text(path)
         if _is_json_lines(text):
             from klamm.launch.seed_lines import parse_lines
 
-            return parse_lines(text, _from_fields)
-        return parse_seed(_parse_document(text), os.path.dirname(path), "the file")
+            return parse_lines(text, partial(_from_fields, may_have_subject=has_registry))
+        return parse_seed(_parse_document(text), os.path.dirname(path), "the file", has_registry=has_registry)
     except RecursionError:
         raise ValueError(f"--seed {path}: the file is nested too deeply") from None
     except ValueError as error:
@@ -109,7 +119,7 @@ def refuse_decoded_lines(seed: Seed, path: str) -> None:
                 raise ValueError(f"--seed {path}: line {number} needs a schema, but {DECODED_LINE_ADVICE}")
 
 
-def parse_seed(content: Any, folder: str = "", subject: str = "the seed") -> Seed:
+def parse_seed(content: Any, folder: str = "", subject: str = "the seed", *, has_registry: bool = False) -> Seed:
     """Validate a seed's content. Schema files are relative to `folder`. Raises ValueError or OSError."""
     if isinstance(content, Mapping) and isinstance(by_name := content.get("topics"), Mapping):
         rows = [
@@ -119,7 +129,9 @@ def parse_seed(content: Any, folder: str = "", subject: str = "the seed") -> See
         content = {**content, "topics": rows}
     if isinstance(content, Mapping) and isinstance(content.get("groups"), Mapping):
         content = {**content, "groups": group_list(content["groups"])}
-    _check(content, {"topics": _List, "schemas": _List, "groups": _List}, subject)
+    _check(content, {"topics": _List, "schemas": _List, "groups": _List, "allow": _List}, subject)
+    schemas = [_schema(number, row, folder) for number, row in enumerate(content.get("schemas", ()), 1)]
+    subjects = {name for name, _ in schemas}
     topics: dict[str, NewTopic] = {}
     records: dict[str, list[NewRecord | dict[str, Any]]] = {}
     for number, row in enumerate(content.get("topics", ()), 1):
@@ -129,9 +141,18 @@ def parse_seed(content: Any, folder: str = "", subject: str = "the seed") -> See
         counts = row.get("partitions", -1), row.get("replication_factor", -1)
         topics[name] = NewTopic(name, *counts, setting_texts(row.get("config", {})))
         if rows := row.get("records"):
-            records[name] = [_record(row, index, each) for index, each in enumerate(rows, 1)]
-    schemas = [_schema(number, row, folder) for number, row in enumerate(content.get("schemas", ()), 1)]
-    return Seed(list(topics.values()), records, schemas, groups=parse_groups(content.get("groups", ())))
+            may_have_subject = has_registry or any(f"{name}-{part}" in subjects for part in PARTS)
+            records[name] = [_record(row, index, each, may_have_subject) for index, each in enumerate(rows, 1)]
+    groups, allowed = parse_groups(content.get("groups", ())), _allowed(content.get("allow", ()))
+    return Seed(list(topics.values()), records, schemas, groups=groups, in_tables=set(topics), allowed=allowed)
+
+
+def _allowed(names: Sequence[Any]) -> frozenset[Kind]:
+    if not names:
+        return frozenset()
+    from klamm.findings import IN_SEEDS, parse_kinds
+
+    return parse_kinds(map(str, names), IN_SEEDS)
 
 
 def parse_groups(rows: Sequence[Any]) -> list[NewGroup]:
@@ -168,20 +189,26 @@ def _number(text: str) -> Number:
     return Number("NaN" if "nan" in plain else plain.replace("inf", "Infinity"))
 
 
-def _record(topic: Mapping[str, Any], number: int, row: Any) -> NewRecord | dict[str, Any]:
+def _record(topic: Mapping[str, Any], number: int, row: Any, may_have_subject: bool) -> NewRecord | dict[str, Any]:
     try:
         # TOML has no null, so a record with only a key is a tombstone.
         line = {"value": None, **row} if isinstance(row, Mapping) else {"value": row}
         for part in PARTS:
             if line.get(part) is not None and f"{part}_schema" in topic:
                 line.setdefault(f"{part}_schema", topic[f"{part}_schema"])
-        return _from_fields(line)
+        return _from_fields(line, may_have_subject)
     except (ValueError, TypeError) as error:
         raise ValueError(f"record {number} of {topic['name']}: {error}") from None
 
 
-def _from_fields(fields: dict[str, Any]) -> NewRecord | dict[str, Any]:
-    """Validate a record's fields, and serialize them unless that needs a schema. Raises ValueError or TypeError."""
+def _from_fields(fields: dict[str, Any], may_have_subject: bool) -> NewRecord | dict[str, Any]:
+    """Validate a record's fields, and serialize them unless that may need a schema. Raises ValueError or TypeError."""
+    implied = implied_schema_parts(fields) if may_have_subject else ()
+    if implied:  # such a part can contain bytes, as Avro's can
+        choices = {f"{part}_schema": "latest" for part in implied}
+        chosen = _from_fields(fields | choices, False)
+        assert isinstance(chosen, dict)
+        return {name: data for name, data in chosen.items() if name not in choices}
     line = from_python(fields)
     if not needs_schema(line):
         record = from_object(line)

@@ -187,7 +187,7 @@ class Judge:
         done = self.command("produce", target, *options, data=data)
         self.compare(route, Outcome(done.err, bool(done.status)), self._read(target), may_refuse=may_refuse)
 
-    def judge_seed(self, route, data, topics=(), *, may_refuse=False):
+    def judge_seed(self, route, data, topics=(), *, may_refuse=False, way_out="JSON"):
         path = self.folder / "seed"
         path.write_bytes(data)
         try:
@@ -195,7 +195,7 @@ class Judge:
                 arrived = read_topic(seeded.client_config, self.name)
         except ClusterError as error:
             self.expect(f"{route}: refused", may_refuse, error)
-            self.expect(f"{route}: unclear refusal", "JSON" in str(error), error)
+            self.expect(f"{route}: unclear refusal", way_out in str(error), error)
         else:
             self.compare(route, Outcome(log.getvalue()), arrived, may_warn=True)
 
@@ -220,8 +220,10 @@ class Judge:
 
     def judge_seeds(self):
         printed = self.printed()
-        self.judge_seed("consume as a seed", printed)
-        self.judge_seed("consume as a seed, declared", printed, [f"{self.name}:{self.topic.partition_count + 5}"])
+        count, misplaced = self.topic.partition_count, {"may_refuse": True, "way_out": "--allow key-placement"}
+        self.judge_seed("consume as a seed", printed, **misplaced)  # a dump does not show its last empty partitions
+        self.judge_seed("consume as a seed, more partitions", printed, [f"{self.name}:{count + 5}"], **misplaced)
+        self.judge_seed("consume as a seed, declared", printed, [f"{self.name}:{count}"])
         array = b"[" + printed.rstrip().replace(b"\n", b",\n") + b"]"
         self.judge_seed("a JSON array as a seed", array, may_refuse=True)
 

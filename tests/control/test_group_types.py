@@ -378,10 +378,13 @@ def test_a_client_of_the_declared_type_can_join(kind):
         assert types_of(cluster) == {"g": kind}
 
 
-def test_a_restart_keeps_a_group_as_it_is(tmp_path, caplog):
+def test_a_restart_applies_only_the_edited_settings_of_a_group(tmp_path, caplog):
     with Cluster(data_dir=tmp_path, topics=["t"], groups={"g": {"config": EARLIEST}, "h": "share"}) as cluster:
         cluster.seek("g", "t", to=0)
     changed = {"share.auto.offset.reset": "latest", "share.isolation.level": "read_committed"}
+    with Cluster(data_dir=tmp_path, groups={"g": {"config": changed}}) as cluster:
+        assert own_settings(cluster, "g") == changed
+        run(cluster, configs.alter_configs(configs.GROUP, "g", EARLIEST.items()))
     with Cluster(data_dir=tmp_path, groups={"g": {"config": changed}, "h": "classic"}) as cluster:
         assert own_settings(cluster, "g") == changed | EARLIEST
         assert cluster.offsets("g")["partitions"][0]["offset"] == 0

@@ -39,7 +39,7 @@ def test_plain_json_needs_no_registry(cluster):
 
 
 def test_decode_true_leaves_plain_json_alone():
-    seed = {"schemas": [{"subject": "t-value", "schema": '"long"'}], "topics": {"t": {"records": [{"value": [1]}]}}}
+    seed = {"schemas": [{"subject": "t-value", "schema": '"long"'}], "topics": {"t": {"records": ["[1]"]}}}
     with Cluster(registry=True, seed=seed) as cluster:
         cluster.produce("t", 7, value_schema="latest")
         assert [each.value for each in cluster.records("t", decode=True)] == [b"[1]", 7]

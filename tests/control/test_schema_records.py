@@ -22,7 +22,7 @@ records = [
 
 [[topics]]
 name = "plain"
-records = [{ value = { price = +0.10 } }]
+records = [{ value = { price = +0.10 }, value_schema = "none" }]
 
 [[schemas]]
 subject = "orders-value"

@@ -8,7 +8,7 @@ import pytest
 
 from compat.harness.ports import free_port
 from klamm.control.seed import NewTopic
-from klamm.control.topic_data import seeding
+from klamm.control.topic_data import seed_startup
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.launch.initial_topics import initial_seed
 from klamm.launch.spec import ClusterSpec
@@ -31,7 +31,7 @@ subject = "a/b"
 file = "order.proto"
 
 [[schemas]]
-subject = "orders-value"
+subject = "order"
 schema = { type = "record", name = "Order", fields = [] }
 """
 
@@ -53,7 +53,7 @@ def test_they_exist_once_after_each_start_and_reset(tmp_path, brokers):
         assert cluster.leader("empty", 2) > 0
         assert [(each.partition, *each[4:]) for each in cluster.records("orders")] == seeded
         assert [record.value for record in cluster.records("empty")] == list(more)
-        assert versions(cluster, "a%2Fb") == versions(cluster, "orders-value") == [1]
+        assert versions(cluster, "a%2Fb") == versions(cluster, "order") == [1]
 
     with Cluster(brokers=brokers, **options) as cluster:
         check(cluster)
@@ -65,7 +65,7 @@ def test_they_exist_once_after_each_start_and_reset(tmp_path, brokers):
 
 
 def test_the_first_response_has_them(monkeypatch):
-    port, responses, real_create_seed = free_port(), [], seeding.create_seed
+    port, responses, real_apply_seed = free_port(), [], seed_startup.apply_seed
 
     def ask():
         with WireClient(f"127.0.0.1:{port}") as client:
@@ -76,14 +76,14 @@ def test_the_first_response_has_them(monkeypatch):
         yield
         return bool(context.broker.request_counts.by_key)
 
-    async def create_seed(seed, call):
+    async def apply_seed(seed, call, **options):
         early.start()
         while not await call.run_on_any_broker(has_request):
             pass
-        await real_create_seed(seed, call)
+        await real_apply_seed(seed, call, **options)
 
     early = threading.Thread(target=ask)
-    monkeypatch.setattr(seeding, "create_seed", create_seed)
+    monkeypatch.setattr(seed_startup, "apply_seed", apply_seed)
     with Cluster(topics=["t:4"], config={"listeners": f"PLAINTEXT://127.0.0.1:{port}"}):
         early.join()
     assert len(responses[0].topics[0].partitions) == 4

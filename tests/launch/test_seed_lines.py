@@ -19,7 +19,7 @@ def saved(folder, rows, encoding="utf-8"):
     return str(path)
 
 
-@pytest.mark.parametrize("topics", [[], ["t"], ["t:6"]])
+@pytest.mark.parametrize("topics", [[], ["t"], ["t:3"]])
 def test_old_records_arrive_exactly_in_offset_order_and_stay(tmp_path, topics):
     with Cluster(seed=saved(tmp_path, ROWS[::-1]), topics=topics) as cluster:
         cluster.advance("1h")
@@ -27,9 +27,16 @@ def test_old_records_arrive_exactly_in_offset_order_and_stay(tmp_path, topics):
     assert [json.loads(line) for line in out.strip().split("\n")] == ROWS
 
 
-def test_a_declared_retention_that_would_delete_the_seed_is_reported(tmp_path, caplog):
-    with Cluster(seed=saved(tmp_path, ROWS), topics={"t": {"config": {"retention.ms": 60000}}}):
-        assert "older than its retention.ms" in caplog.text
+def test_a_few_keys_may_be_placed_by_hand(tmp_path):
+    with Cluster(seed=saved(tmp_path, [ROWS[0] | {"timestamp": None}]), topics=["t:6"]) as cluster:
+        assert cluster.records("t")[0].partition == 2
+    with pytest.raises(ClusterError, match="--allow key-placement"):
+        Cluster(seed=saved(tmp_path, ROWS), topics=["t:6"]).start()
+
+
+def test_a_declared_retention_that_would_delete_the_seed_is_refused(tmp_path):
+    with pytest.raises(ClusterError, match="--allow retention"):
+        Cluster(seed=saved(tmp_path, ROWS), topics={"t": {"config": {"retention.ms": 60000}}}).start()
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])

@@ -6,6 +6,7 @@ import itertools
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
+from urllib.parse import quote
 
 from klamm.client import configs, offsets, transactions
 from klamm.client.operation import ANY_BROKER, Operation, Send, error_of
@@ -14,7 +15,7 @@ from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX, NodeContext
-from klamm.control.seed import DECODED_LINE_ADVICE
+from klamm.control.seed import DECODED_LINE_ADVICE, implied_schema_parts
 from klamm.control.topic_data.plain_rows import plain_record
 from klamm.control.topic_data.records import schemas_of
 from klamm.control.topic_data.topics import check_not_internal, existing_partitions, partitions_text
@@ -78,16 +79,16 @@ class Rows(NamedTuple):
     serializes: bool = True
     line_numbers: Sequence[int] = ()
 
-    def shortcut(self, item: object) -> NewRecord | None:
-        """Return an item's record if it is already serialized or is plain, and otherwise None."""
-        if self.has_fields and isinstance(item, NewRecord):
-            return item
-        if not self.serializes:
-            return None
+    def fields_of(self, item: object) -> object:
+        """Return an item's fields together with the defaults. An invalid or serialized record stays as it is."""
         fields = item if self.has_fields else {"value": item}
-        if self.defaults and type(fields) is dict:
-            fields = {**self.defaults, **fields}
-        return plain_record(fields)
+        return {**self.defaults, **fields} if self.defaults and isinstance(fields, Mapping) else fields
+
+    def shortcut(self, fields: object) -> NewRecord | None:
+        """Return the record for a result of `fields_of` if it is already serialized or is plain, and otherwise None."""
+        if isinstance(fields, NewRecord):
+            return fields
+        return plain_record(fields) if self.serializes else None
 
     def place(self, number: int, topic: str) -> str:
         """Name a record, counted from 1, for an error message."""
@@ -185,9 +186,15 @@ def encode_rows(context: NodeContext, topic: str, rows: Rows) -> Work[Encoded]:
     """Serialize records. Raises ControlError, which names the first invalid record."""
     encoded: list[NewRecord] = []
     serializer = _Serializer(context, topic, rows)
-    step_bytes = 0
+    step_bytes, implies_schemas = 0, rows.serializes and "registry" in context.services
     for number, item in enumerate(rows.items, 1):
-        record = rows.shortcut(item) or (yield from serializer.serialize(item, number))
+        fields, implied = rows.fields_of(item), None
+        if implies_schemas and isinstance(fields, Mapping) and (parts := implied_schema_parts(fields)):
+            implied = yield from serializer.with_subject(parts)
+        if implied:
+            record = yield from serializer.serialize(item, number, implied)
+        else:
+            record = rows.shortcut(fields) or (yield from serializer.serialize(item, number))
         encoded.append(record)
         step_bytes += len(record.value or b"")
         if step_bytes > _BYTES_PER_STEP or not number % _RECORDS_PER_STEP:
@@ -202,19 +209,40 @@ class _Serializer:
     def __init__(self, context: NodeContext, topic: str, rows: Rows) -> None:
         self._context, self._topic, self._rows = context, topic, rows
         self._schemas: Schemas | None = None
+        self._subjects: Sequence[str] | None = None
         self.first_doubt = ""
         """One warning is enough for many records of one kind."""
 
-    def serialize(self, item: object, number: int) -> Work[NewRecord]:
-        """Serialize the record with this number, counted from 1. Raises ControlError."""
+    def with_subject(self, parts: Sequence[str]) -> Work[list[str]]:
+        """Return those of "key" and "value" in `parts` for which the topic has a subject. Raises NotYet."""
+        if self._subjects is None:
+            self._schemas = self._schemas or schemas_of(self._context)
+            try:  # a list, because a 404 would show as an error in a test's report
+                self._subjects = yield from self._schemas.ask(f"/subjects?subjectPrefix={quote(self._topic, safe='')}-")
+            except ValueError as error:
+                raise NotYet(f"the Schema Registry is not available: {error}") from None
+        return [part for part in parts if f"{self._topic}-{part}" in self._subjects]
+
+    def serialize(self, item: object, number: int, implied: Sequence[str] = ()) -> Work[NewRecord]:
+        """Serialize the record with this number, counted from 1. Raises ControlError.
+
+        The `implied` parts get the latest schema of the topic's subject.
+        """
         doubts: list[str] = []
+        rows = self._rows
+        if implied:
+            rows = rows._replace(defaults={**rows.defaults, **{f"{part}_schema": "latest" for part in implied}})
         try:
-            record = yield from self._serialize_row(_fields(item, self._rows, doubts), doubts)
+            record = yield from self._serialize_row(_fields(item, rows, doubts), doubts)
         except ValueError as error:
             status = getattr(error, "status", 0)
             if status >= _SERVER_ERROR:
                 raise NotYet(f"the Schema Registry is not available: {error}") from None
             advice = f"; {DECODED_LINE_ADVICE}" if self._rows.line_numbers and status == _NOT_FOUND else ""
+            if implied:
+                subjects = " and ".join(f"{self._topic}-{part}" for part in implied)
+                choices = " or ".join(f"{part}_schema" for part in implied)
+                advice = f'; an object is encoded with {subjects}: for plain JSON, set {choices} to "none"'
             raise ControlError(BAD_ARGUMENT, f"{self._rows.place(number, self._topic)}: {error}{advice}") from None
         if doubts and not self.first_doubt:
             self.first_doubt = f"{self._rows.place(number, self._topic)}: {doubts[0]}"

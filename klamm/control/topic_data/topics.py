@@ -111,7 +111,7 @@ async def create(call: ControlCall, new: NewTopic) -> None:
 
     async def attempt() -> None:
         try:
-            await call.run_on_any_broker(_create, new)
+            await call.run_on_any_broker(request_creation, new)
         except KafkaError as error:
             if error.code != errors.TOPIC_ALREADY_EXISTS or new.name not in call.cluster.singleton(DeletedTopics).names:
                 raise
@@ -173,7 +173,7 @@ def _delete_records(
     )
 
 
-def _create(context: NodeContext, new: NewTopic, validate_only: bool = False) -> Work[tuple[int, int]]:
+def request_creation(context: NodeContext, new: NewTopic, validate_only: bool = False) -> Work[tuple[int, int]]:
     name, count, factor, config = new
     creation = topics.create_topic(
         name, partitions=count, replication_factor=factor, config=config.items(), validate_only=validate_only
@@ -199,7 +199,7 @@ def _replace(context: NodeContext, new: NewTopic) -> Work[bool]:
     ends = yield from context.run(offsets.list_offsets([(new.name, row.index) for row in known], offsets.LATEST))
     if any(end.offset for end in ends.values()):
         return False
-    count, factor = yield from _create(context, new._replace(name=UNUSED_TOPIC), validate_only=True)
+    count, factor = yield from request_creation(context, new._replace(name=UNUSED_TOPIC), validate_only=True)
     if count < len(known) or factor != len(known[0].replicas):
         yield from context.run(topics.delete_topics([new.name], if_exists=True))
         raise NotYet(f"clients keep creating the topic {new.name}")

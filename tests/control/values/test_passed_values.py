@@ -201,7 +201,7 @@ def test_where_warns_if_it_fits_no_schema(cluster):
     with pytest.raises(ControlTimeoutError, match=r"value\.cups: expected long, not '1'"):
         cluster.records(topic, where={"value": {"cups": "1"}}, timeout=0)
     assert offsets(cluster, topic, value=b"other bytes") == []
-    cluster.produce(topic, {"cup": 2})
+    cluster.produce(topic, {"cup": 2}, value_schema="none")
     assert offsets(cluster, topic, value={"cup": 1}) == []
 
 

@@ -1,0 +1,201 @@
+"""Tests what a seed changes in a data directory that was seeded before, and which findings stop a startup."""
+
+import json
+
+import pytest
+
+from klamm.client import configs, topics
+from klamm.control.errors import ControlError
+from klamm.control.seed import NewGroup, NewTopic
+from klamm.control.topic_data import seeding
+from klamm.control.topic_data.seed_notes import NOTES_FILE, SeedNotes
+from klamm.findings import Kind
+from klamm.launch.initial_topics import initial_seed
+from klamm.launch.spec import ClusterSpec
+from klamm.testing import Cluster, ClusterError
+from tests.control.test_group_types import run
+
+COMPACT = {"cleanup.policy": "compact"}
+PAYMENT = {"type": "record", "name": "Payment", "fields": [{"name": "cents", "type": "long"}]}
+SCHEMAS = [{"subject": "t-value", "schema": PAYMENT}]
+
+
+def seed(*values, **fields):
+    return {"topics": [{"name": "t", "records": [{"key": "k", "value": each} for each in values], **fields}]}
+
+
+def values(cluster, topic="t"):
+    return [record.value.decode() for record in cluster.records(topic)]
+
+
+def shape(cluster):
+    (topic,) = run(cluster, topics.list_topics(["t"]))
+    run(cluster, topics.add_config([topic]))
+    return len(topic.partitions), topic.config
+
+
+def refused(kind, **options):
+    with pytest.raises(ClusterError, match=f"--allow {kind}"), Cluster(**options):
+        pass
+
+
+@pytest.fixture
+def start(tmp_path):
+    return lambda declared=None, **options: Cluster(data_dir=tmp_path, seed=declared, **options)
+
+
+def test_declarations_merge_field_by_field():
+    groups = [{"name": "g", "config": {"share.auto.offset.reset": "earliest"}}]
+    spec = ClusterSpec(seed=seed("a", partitions=2, config=COMPACT) | {"groups": groups}, topics=["t:6"], groups=["g"])
+    merged = initial_seed(spec, {"KAFKA_CREATE_TOPICS": "t:1:3"})
+    assert merged.topics == [NewTopic("t", 6, 3, COMPACT)]
+    assert merged.groups == [NewGroup("g", "share", groups[0]["config"])]
+
+
+def test_an_unchanged_declaration_changes_nothing(start, caplog):
+    declared = seed("a", "b", partitions=1, config={"retention.ms": 10**9})
+    with start(declared) as cluster:
+        cluster.produce("t", "own")
+        cluster.delete_records("t", before=1)
+        cluster.add_partitions("t", 2)
+        run(cluster, configs.alter_configs(configs.TOPIC, "t", [("retention.ms", "-1")]))
+    for options in {"declared": declared, "registry": True}, {"topics": ["t"]}, {"declared": declared}:
+        with start(**options) as cluster:
+            assert (values(cluster), shape(cluster)) == (["b", "own"], (2, {"retention.ms": "-1"}))
+    assert "topic t" not in caplog.text
+
+
+def test_settings_and_partitions_change_in_place(start):
+    with start(seed({"n": 1}, config={"segment.ms": 10**9})) as cluster:
+        cluster.produce("t", "own")
+        cluster.seek("g", "t", to=1)
+    with start(seed({"n": 1}, partitions=3, config=COMPACT), registry=True) as cluster:
+        assert (values(cluster), shape(cluster)) == (['{"n":1}', "own"], (3, COMPACT))
+        assert cluster.offsets("g")["partitions"][0]["offset"] == 1
+
+
+@pytest.mark.parametrize(("brokers", "resets"), [(1, False), (1, True), (3, False)])
+def test_changed_records_are_seeded_again(start, brokers, resets):
+    with start(seed("a", "b"), brokers=brokers) as cluster:
+        if resets:
+            cluster.reset()
+        cluster.seek("g", "t", to=1)
+        cluster.produce("other", "own")
+    with start(seed("c", "d"), brokers=brokers) as cluster:
+        assert (values(cluster), values(cluster, "other")) == (["c", "d"], ["own"])
+        assert cluster.offsets("g", "t")["partitions"][0]["offset"] is None
+
+
+@pytest.mark.parametrize("edited", [seed("b", partitions=2), seed(partitions=2), seed("a", partitions=1)])
+def test_other_records_stop_a_new_seeding(start, tmp_path, edited):
+    with start(seed("a", partitions=2)) as cluster:
+        cluster.produce("t", "own", key="k")
+    refused(Kind.RESEEDING, data_dir=tmp_path, seed=edited, topics=["new"])
+    with start() as cluster:
+        assert (cluster.topics(), values(cluster)) == (["t"], ["a", "own"])
+    with start(edited, allow=["reseeding"]) as cluster:
+        assert values(cluster) == [each["value"] for each in edited["topics"][0]["records"]]
+
+
+@pytest.mark.parametrize("fields", [{"config": {"x": 1}}, {"records": [{"value": "b", "partition": 5}]}])
+def test_an_invalid_edit_deletes_nothing(start, fields):
+    with start(seed("a")):
+        pass
+    with pytest.raises(ClusterError), start(seed("b", **fields)):
+        pass
+    with start() as cluster:
+        assert values(cluster) == ["a"]
+
+
+@pytest.mark.parametrize("own", [[], ["own"]])
+def test_a_directory_without_notes_keeps_its_data(start, tmp_path, own):
+    with start(seed("a")) as cluster:
+        cluster.produce("t", values=own)
+    next(tmp_path.rglob(NOTES_FILE)).unlink()
+    with start(seed("a", config=COMPACT)) as cluster:
+        assert (values(cluster), shape(cluster)) == (["a", *own], (1, {}))
+    if own:
+        refused(Kind.RESEEDING, data_dir=tmp_path, seed=seed("b"))
+    else:
+        with start(seed("b")) as cluster:
+            assert values(cluster) == ["b"]
+
+
+@pytest.mark.parametrize("written", [None, 0, 1, 2])
+def test_an_interrupted_seeding_is_finished(start, monkeypatch, written):
+    real_produce = seeding._produce
+
+    def produce(context, name, records):
+        yield from real_produce(context, name, records[:written])
+        raise ControlError(400, "killed")
+
+    async def save(*_):
+        raise ControlError(400, "killed")
+
+    with start(seed("old")):
+        pass
+    with monkeypatch.context() as patch:
+        patch.setattr(*((SeedNotes, "save", save) if written is None else (seeding, "_produce", produce)))
+        with pytest.raises(ClusterError, match="killed"), start(seed("a", "b")):
+            pass
+    with start(seed("a", "b")) as cluster:
+        assert values(cluster) == ["a", "b"]
+
+
+def test_a_seed_can_be_corrected_after_a_refused_record(start):
+    config = {"max.message.bytes": 1000}
+    with pytest.raises(ClusterError, match="record 2"), start(seed("a", "x" * 2000, config=config)):
+        pass
+    with start(seed("b", config=config)) as cluster:
+        assert values(cluster) == ["b"]
+
+
+def test_old_records_stay_or_stop_the_startup():
+    old = [{"value": "a", "timestamp": 1000}]
+    with Cluster(seed=seed(records=old)) as cluster:
+        for _ in range(2):
+            cluster.advance("1h")
+            assert values(cluster) == ["a"]
+            cluster.reset()
+    declared = seed(records=old, config={"retention.ms": 60_000})
+    refused(Kind.RETENTION, seed=declared)
+    with Cluster(seed=declared | {"allow": ["retention"]}) as cluster:
+        cluster.reset()
+
+
+def test_old_records_stay_if_the_declared_retention_is_removed(start):
+    old = [{"value": "a", "timestamp": 1000}]
+    with start(seed(records=old, config={"retention.ms": 10**15})):
+        pass
+    with start(seed(records=old)) as cluster:
+        assert shape(cluster) == (1, {"retention.ms": "-1"})
+
+
+def test_the_findings_of_a_dump_stop_the_startup(tmp_path):
+    with Cluster(registry=True, seed={"schemas": SCHEMAS}, topics=["t:3"]) as source:
+        source.produce("t", records=[{"key": f"key-{n}", "value": {"cents": n}} for n in range(40)])
+        rows = [
+            {"topic": "t", "partition": each.partition, "key": each.key.decode(), "value": each.value.decode()}
+            for each in source.records("t")
+        ]
+    path = tmp_path / "dump"
+    path.write_text("\n".join(map(json.dumps, rows)))
+    for kind, options in (Kind.FOREIGN_SCHEMA, {"registry": True}), (Kind.KEY_PLACEMENT, {"topics": ["t:8"]}):
+        refused(kind, seed=path, **options)
+        with Cluster(seed=path, allow=[str(kind)], **options) as cluster:
+            assert len(cluster.records("t")) == 40
+
+
+def test_objects_are_encoded_with_the_subject_of_their_topic():
+    encoded, plain = b"\0\0\0\0\1\2", b'{"cents":1}'
+    declared = seed({"cents": 1}, plain.decode(), {"base64": "/w=="}) | {"schemas": SCHEMAS}
+    with Cluster(registry=True, seed=declared) as cluster:
+        cluster.produce("t", values=[{"cents": 1}, plain, 7], key={"id": 1})
+        cluster.produce("t", {"cents": 1}, value_schema="none")
+        cluster.produce("t2", {"cents": 1})
+        with pytest.raises(ControlError, match=r"record 2 .*t-value"):
+            cluster.produce("t", values=[{"cents": 1}, {"euros": 1}])
+        assert [each.value for each in cluster.records("t")] == [encoded, plain, b"\xff", encoded, plain, b"7", plain]
+        assert (cluster.records("t")[3].key, cluster.records("t2")[0].value) == (b'{"id":1}', plain)
+    with pytest.raises(ClusterError, match="t-value"), Cluster(registry=True, seed=seed([1]) | {"schemas": SCHEMAS}):
+        pass
