@@ -25,12 +25,6 @@ FIXED_FAULTS = [
 ]
 
 
-@pytest.fixture(autouse=True)
-def seeds_may_fail(request):
-    if "seed" in request.node.name:
-        request.applymarker(pytest.mark.xfail(reason="a seed only logs the write check's findings", strict=False))
-
-
 @pytest.fixture(scope="module")
 def judge(tmp_path_factory):
     with Cluster(http=True) as source, Cluster(http=True) as target:
