@@ -80,11 +80,11 @@ class Runner:
     async def start(self) -> None:
         """Start all nodes, and wait until they serve. Raises one of `START_ERRORS`."""
         with ignoring_new(self.plan.data_directories):
-            await self._start_nodes()
+            await self._open_and_start()
         if self._has_controls or self.plan.seed is not None or (self.plan.spec.faults and len(self.nodes) > 1):
             await self._take_control()
 
-    async def _start_nodes(self) -> None:
+    async def _open_and_start(self) -> None:
         if self.preset is not None and self.preset.mechanism == "OAUTHBEARER":
             from pathlib import Path
 
