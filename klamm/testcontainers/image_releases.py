@@ -37,7 +37,7 @@ def release_defaults(image: str, settings: Mapping[str, str]) -> dict[str, str]:
     if release is None or release > _RELEASES[-1]:
         return {}
     limits = ["{}.{}".format(*max((each for each in _RELEASES if each <= release), default=_RELEASES[0]))]
-    defaults = {}
+    defaults: dict[str, str] = {}
     if release < (4, 0):
         defaults |= TIMESTAMPS_BEFORE_KAFKA_4
         if "consumer" not in settings.get("group.coordinator.rebalance.protocols", ""):  # only a preview until 4.0

@@ -187,8 +187,9 @@ def _refuse_misspelled_settings(client: Client, topic: str, names: list[str]) ->
 
 def _add_partitions(client: Client, args: argparse.Namespace) -> int:
     def grow(name: str) -> Row:
-        total = args.total or len(client.run(find_topic(name)).leaders) + args.num
-        client.run(topics.add_partitions(name, total))
+        count = len(client.run(find_topic(name)).leaders)
+        if (total := args.total or count + args.num) != count:  # a script can run twice
+            client.run(topics.add_partitions(name, total))
         client.run(topics.await_topics([name], partitions=total))
         return {"name": name, "partitions": total}
 
