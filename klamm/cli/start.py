@@ -327,17 +327,20 @@ def _announce(args: argparse.Namespace, runner: Runner, ready: Mapping[str, Any]
 
 
 def describe_clients(preset: Preset, bootstrap: str, spec: ClusterSpec) -> str:
-    """Return the client configuration snippets, and write `client.properties` unless the user has edited that file."""
+    """Return the clients' snippets. Store the passwords, and `client.properties` unless the user has edited it."""
     from pathlib import Path
 
     from klamm.launch.own_files import has_other_data
-    from klamm.presets.passwords import PUBLISHED, USER
+    from klamm.presets.passwords import PUBLISHED, USER, passwords_from, store_passwords, stored_variable
     from klamm.presets.secure_folder import prepare_folder, write_private
     from klamm.presets.snippets import is_generated, properties, snippets
 
     file, host = Path(spec.secure_dir).absolute() / "client.properties", advertised_host(spec.host or DEFAULT_HOST)
     shown = preset if preset.passwords is PUBLISHED else preset._replace(passwords={USER: "PASSWORD"})
-    if has_other_data(str(file), lambda data: is_generated(data.decode("latin-1"), host, preset.passwords)):
+    before = passwords_from(stored_variable(file.parent))
+    if preset.passwords is not PUBLISHED and preset.passwords != before:
+        store_passwords(file.parent, preset.passwords)
+    if has_other_data(str(file), lambda data: is_generated(data.decode("latin-1"), host, before)):
         log.warning("%s is not updated: klamm has not written it, or it was edited. Remove it to get a new one", file)
         return snippets(shown, bootstrap)
     prepare_folder(file.parent)

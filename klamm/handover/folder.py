@@ -84,8 +84,8 @@ def write(target: TargetCluster, options: HandOverOptions, old_servers: Iterable
     }
     with ignoring_new([options.directory]):
         options.directory.mkdir(parents=True, exist_ok=True)
-    # The first index claims the directory. The nodes only exist once the second index lists them.
-    _write_index(options, index | {"nodes": []})
+        # The first index claims the directory. The nodes only exist once the second index lists them.
+        _write_index(options, index | {"nodes": []})
     for node in target.nodes:
         lines = [f"{name}={escape_for_java(text)}\n" for name, text in node.settings.items()]
         write_private(node.config, "".join([_HEADER, *lines]).encode())
@@ -98,7 +98,7 @@ def read(options: HandOverOptions, cluster_id: str | None) -> list[NewNode]:
     Raises ValueError or OSError.
     """
     if not os.path.lexists(options.directory) or (
-        options.directory.is_dir() and set(os.listdir(options.directory)) <= {f"{_INDEX}.tmp", ".gitignore"}
+        options.directory.is_dir() and set(os.listdir(options.directory)) <= {f"{_INDEX}.tmp"}
     ):
         return []
     index = _index(options)

@@ -16,7 +16,8 @@ from klamm.handover.folder import addresses_in, earlier_settings
 from klamm.handover.options import HandOverOptions, TargetCluster
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.request import ANONYMOUS
-from klamm.presets.preset import INTERNAL, MECHANISMS, USER, login_settings
+from klamm.presets.passwords import USER, passwords_from, stored_variable
+from klamm.presets.preset import INTERNAL, MECHANISMS, login_settings
 from klamm.presets.secure_folder import stored_secret
 from klamm.server.config.authorizer_settings import CLASS_NAME, SUPER_USERS, is_open_by_default
 from klamm.server.config.listener_settings import CLIENT_AUTH, JAAS_CONFIG, SERVER_HANDLER, ListenerSettings
@@ -42,7 +43,9 @@ def hidden_values(
     may_use_node_secret = lacks_login and _protocol(shown, CONTROLLER) == "SASL_PLAINTEXT"
     if may_use_node_secret and (secret := _accepted_secret(options, target)):
         lacks_super_users = SUPER_USERS in names and SUPER_USERS not in known
-        of_preset = _preset_values(shown, lacks_super_users, target)
+        folders = [folder for folder in options.secure_dirs if stored_secret(folder) == secret] or options.secure_dirs
+        passwords = passwords_from(next(filter(None, map(stored_variable, folders)), {}))
+        of_preset = _preset_values(shown, lacks_super_users, passwords, target)
         node_logins = only_for_nodes([INTERNAL, CONTROLLER], secret, {})
         known = of_preset | known | node_logins
 
@@ -94,7 +97,9 @@ def _is_accepted(secret: str, controllers: Sequence[str]) -> bool:
     return False
 
 
-def _preset_values(shown: Mapping[str, str], lacks_super_users: bool, target: TargetCluster) -> dict[str, str]:
+def _preset_values(
+    shown: Mapping[str, str], lacks_super_users: bool, passwords: Mapping[str, str], target: TargetCluster
+) -> dict[str, str]:
     """Reconstruct the hidden settings of a broker that was started with `klamm start --secure`.
 
     Returns {} if the broker's listeners are not those that `--secure` sets up.
@@ -116,7 +121,7 @@ def _preset_values(shown: Mapping[str, str], lacks_super_users: bool, target: Ta
         target.note("the address for tokens ends with klamm: clients need another issuer for the same keys afterwards")
     values = {SUPER_USERS: user}
     if has_login:
-        values.update(login_settings(protocol, mechanism))
+        values.update(login_settings(protocol, mechanism, passwords))
     return values
 
 

@@ -188,7 +188,7 @@ def plan_cluster(
         spec.profile,
         spec.config_file or "",
         properties,
-        with_file_contents(environ),
+        with_file_contents(environ) if spec.secure is None else _with_passwords(with_file_contents(environ), spec),
         {**spec.settings, **({} if spec.api_versions is None else {"klamm.api.versions": spec.api_versions})},
         in_memory=spec.memory,
         feature_levels=spec.feature_levels(),
@@ -496,6 +496,14 @@ def _check_control_port(spec: ClusterSpec, node: NodePlan) -> None:
         from klamm.launch.service_ports import check_control_port
 
         check_control_port(control, node.config(), node.services)
+
+
+def _with_passwords(environ: Mapping[str, str], spec: ClusterSpec) -> dict[str, str]:
+    from pathlib import Path
+
+    from klamm.presets.passwords import VARIABLE, stored_variable
+
+    return {**environ, **({} if environ.get(VARIABLE, "").strip() else stored_variable(Path(spec.secure_dir)))}
 
 
 def _preset(spec: ClusterSpec, node: NodePlan, host: str, port: int) -> Preset | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
+import os
 import sys
 from collections.abc import Callable, Coroutine, Iterable
 from importlib import import_module
@@ -12,12 +13,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.launch.node import NodeInProcess, NodeRunner
+from klamm.launch.spec import DEFAULT_DATA_DIR
 from klamm.log.dirs.meta_properties import InvalidMetaProperties
 from klamm.log.disk.log_dir import LogDirError
 from klamm.metadata.storage_format import StorageError
 from klamm.server.config.sources.profiles import DEFAULT_HOST
 from klamm.system.collector import collect_periodically, collector_paused
-from klamm.system.privacy import ignoring_new
+from klamm.system.privacy import ignore_in_git, ignoring_new
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlledCluster, NodePlans
@@ -79,8 +81,11 @@ class Runner:
 
     async def start(self) -> None:
         """Start all nodes, and wait until they serve. Raises one of `START_ERRORS`."""
-        with ignoring_new(self.plan.data_directories):
+        with ignoring_new(directories := self.plan.data_directories):
             await self._open_and_start()
+        for path in directories:
+            if os.path.basename(path) == DEFAULT_DATA_DIR:  # klamm has created it, even if not in this startup
+                ignore_in_git(path)
         if self._has_controls or self.plan.seed is not None or (self.plan.spec.faults and len(self.nodes) > 1):
             await self._take_control()
 

@@ -39,8 +39,8 @@ def prepare_folder(folder: Path) -> None:
     with contextlib.suppress(OSError):
         with ignoring_new([folder]):
             folder.mkdir(parents=True, exist_ok=True)
+            (folder / PRIVATE).mkdir(mode=0o700, exist_ok=True)
         ignore_in_git(folder, (f"/{name}" for name in _CLIENT_SECRETS))  # the other files may be the user's
-        (folder / PRIVATE).mkdir(mode=0o700, exist_ok=True)
         ignore_in_git(folder / PRIVATE)
 
 

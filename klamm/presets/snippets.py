@@ -50,12 +50,10 @@ def is_generated(text: str, host: str, passwords: Mapping[str, str] = PUBLISHED)
         return False
     files = CertificateFiles.of(Path()) if "SSL" in protocol else None
     preset = Preset(protocol, mechanism, {}, files, "ssl.keystore.type" in settings, token_url)
-    expected = java_settings(preset, bootstrap)
-    # The file can be from before the user has chosen a password, or from after.
-    own_login = java_settings(preset._replace(passwords=passwords), bootstrap).get("sasl.jaas.config")
-    if own_login is not None and settings.get("sasl.jaas.config") == escape_for_java(own_login):
-        expected["sasl.jaas.config"] = settings["sasl.jaas.config"]
-    return list(settings) == list(expected) and all(settings[name].endswith(value) for name, value in expected.items())
+    expected = java_settings(preset._replace(passwords=passwords), bootstrap)
+    return list(settings) == list(expected) and all(
+        settings[name].endswith(escape_for_java(value)) for name, value in expected.items()
+    )
 
 
 def java_settings(preset: Preset, bootstrap: str) -> dict[str, str]:

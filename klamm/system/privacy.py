@@ -16,13 +16,19 @@ def ignore_in_git(directory: str | os.PathLike[str], patterns: Iterable[str] = (
 
 @contextlib.contextmanager
 def ignoring_new(directories: Iterable[str | os.PathLike[str]]) -> Iterator[None]:
-    """Hide from git those of the directories that the block creates. One that exists may have the user's files too."""
-    missing = [path for path in directories if not os.path.lexists(path)]
+    """Hide from git those of the directories that get their first files in the block. Others may be the user's."""
+    unused = [path for path in directories if not _has_files(path)]
     try:
         yield
     finally:
-        for path in missing:
+        for path in filter(_has_files, unused):
             ignore_in_git(path)
+
+
+def _has_files(directory: str | os.PathLike[str]) -> bool:
+    with contextlib.suppress(OSError), os.scandir(directory) as entries:
+        return next(entries, None) is not None
+    return False
 
 
 def close_to_others(path: str | os.PathLike[str] | int) -> None:

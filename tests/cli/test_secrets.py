@@ -70,14 +70,24 @@ def test_a_password_in_a_setting_is_hidden_from_other_users_and_git(tmp_path, op
 
 def test_a_stored_metadata_log_is_closed_unless_the_group_may_write(tmp_path):
     (tmp_path / "data").mkdir()
+    (tmp_path / "data/notes.txt").touch()
     assert run_here("format", "--data-dir", str(tmp_path / "data"), "--standalone").returncode == 0
-    assert not (tmp_path / "data/.gitignore").exists(), "the user has created this directory"
+    assert not (tmp_path / "data/.gitignore").exists(), "this directory has a file of the user"
     log = tmp_path / "data/__cluster_metadata-0"
     assert log.stat().st_mode & 0o777 == 0o700
     for stored, wanted in (0o755, 0o700), (0o775, 0o770):
         log.chmod(stored)
         with started(tmp_path, "--data-dir", "data"):
             assert log.stat().st_mode & 0o777 == wanted
+
+
+def test_an_empty_directory_and_a_stored_default_one_are_hidden_from_git(tmp_path):
+    (tmp_path / "empty").mkdir()
+    for name in "empty", "klamm-data":
+        assert run_here("format", "--data-dir", str(tmp_path / name), "--standalone").returncode == 0
+    (tmp_path / "klamm-data/.gitignore").unlink()
+    with started(tmp_path):
+        assert staged_by_git(tmp_path) == {"ready.json"}
 
 
 @pytest.mark.parametrize("exists", [False, True], ids=["new", "the user's"])
@@ -171,10 +181,12 @@ def test_own_passwords_replace_the_stored_published_ones(tmp_path, secure, mecha
     with started(tmp_path, "--secure", secure, KLAMM_SECURE_PASSWORDS="admin=first word,alice=a=b") as (_, ready):
         assert can_log_in(ready, mechanism, "admin", "first word") and can_log_in(ready, mechanism, "alice", "a=b")
         assert not any(can_log_in(ready, mechanism, name, f"{name}-secret") for name in ("admin", "alice", "bob"))
-        settings = str(tmp_path / "klamm-secure/client.properties")
-        assert (
-            run_here("topics", "list", "-b", ready["bootstrap_servers"], "--command-config", settings).returncode == 0
-        )
+    settings = str(tmp_path / "klamm-secure/client.properties")
+    for variables in {"KLAMM_SECURE_PASSWORDS": "admin=zweites Wort für=alle"}, {}:  # the last ones stay
+        with started(tmp_path, "--secure", secure, **variables) as (_, ready):
+            assert can_log_in(ready, mechanism, "admin", "zweites Wort für=alle")
+            listed = run_here("topics", "list", "-b", ready["bootstrap_servers"], "--command-config", settings)
+            assert listed.returncode == 0
 
 
 @pytest.mark.parametrize("text", ["hunter2", "alice=hunter2", "admin=", "admin=hunter2,eve=x", "admin=hunter2,x"])

@@ -356,3 +356,11 @@ def test_a_single_node_is_found_again_after_a_kill(tmp_path, kinds):
                 assert list(again.run(describe_quorum()).addresses.values()) == target.old_controllers
                 wait_until(lambda: again.run(describe_quorum()).observers, "a fetch of the new node")
             assert new_nodes.failure(node) is None
+
+
+def test_the_new_nodes_get_the_users_own_passwords(tmp_path):
+    access = ["--command-config=klamm-secure/client.properties"]
+    with started(tmp_path, "--secure", "plain", KLAMM_SECURE_PASSWORDS="admin=own-word") as (_, ready):
+        target, _ = designed(ready["bootstrap_servers"], *access, "--to", "klamm")
+    login = target.nodes[0].settings["listener.name.sasl_plaintext.plain.sasl.jaas.config"]
+    assert 'user_admin="own-word"' in login and "-secret" not in login
