@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import Final
@@ -31,6 +31,10 @@ KEY_BYTES_MAX: Final = 1024
 """Longer keys are ignored, because hashing them in Python would block the event loop."""
 TELLING_KEYS: Final = 10
 """Fewer keys may have been placed by hand, or may fit a partitioner by chance."""
+_ODDS_MIN: Final = 100
+"""Keys are evidence for a partitioner if it fits them by chance at most once in this many topics."""
+_ODDS_PER_EXPLAINED_KEY: Final = 4
+"""Some earlier partition count explains a single key quite often, however many partitions the topic has now."""
 
 
 class KeyPlacement:
@@ -107,8 +111,29 @@ class KeyPlacement:
         return sorted(lowest, key=lowest.__getitem__)
 
     def contradicts(self, other: KeyPlacement) -> bool:
-        """Return whether both sets of keys fit a partitioner, but not the same one."""
-        return bool(self.fitting and other.fitting) and set(self.fitting).isdisjoint(other.fitting)
+        """Return whether both sets of keys fit a partitioner, but not the same one, and `other` not by chance."""
+        return bool(self.fitting) and other.fits_beyond_chance and set(self.fitting).isdisjoint(other.fitting)
+
+    @property
+    def fits_beyond_chance(self) -> bool:
+        """Whether a partitioner fits all keys, and these are enough: 7 for two partitions, or 2 for ten."""
+        odds: int = self.partition_count ** min(self.key_count, TELLING_KEYS)
+        return bool(self.fitting) and odds >= _ODDS_MIN
+
+    def favors(self, name: str, other: str) -> bool:
+        """Return whether chance is ruled out as the reason why `name` explains the keys better than `other`."""
+        if self.key_count >= TELLING_KEYS:
+            return True
+        if name in self.fitting:
+            return self.fits_beyond_chance
+        lead = max(self.unexplained(other) - self.unexplained(name), 0)
+        odds: int = min(self.partition_count, _ODDS_PER_EXPLAINED_KEY) ** lead
+        return odds >= _ODDS_MIN
+
+    def moves_any(self, name: str, keys: Container[bytes]) -> bool:
+        """Return whether a partitioner would take one of `keys` away from the partition that has its records."""
+        known = (key for key in self._indexes if key in keys)
+        return any(self.other_partition(key, HASHES[name](key) % self.partition_count) is not None for key in known)
 
     def best(self, preferred: Sequence[str] = ()) -> str:
         """Return the partitioner that explains the most keys. `preferred` ones win a tie."""

@@ -299,6 +299,37 @@ def test_a_topic_that_has_grown_or_spreads_its_keys_is_not_refused(cluster):
     assert warnings_of("produce keyed -K :", keyed(range(30))) == ""
 
 
+@pytest.mark.parametrize("partitioner", ["librdkafka", "sarama"])
+def test_one_key_does_not_change_the_partitioner_of_others(cluster, partitioner):
+    index = HASHES[partitioner](stray := key_only_of(partitioner)) % 4
+    warnings_of(f"produce keyed -k {stray.decode()} -p {index}", "x")
+    assert warnings_of("produce keyed -K :", keyed(range(8))) == ""
+    assert partitions_of_keys(cluster, "keyed") == placed_by("java", range(8), 4) | {(stray.decode(), index)}
+
+
+def key_only_of(partitioner):
+    """Return a key that only this partitioner puts into partition 0 of 4, which also looks like a grown topic."""
+    keys = (b"key-%d" % number for number in range(1000))
+    return next(key for key in keys if [name for name in HASHES if HASHES[name](key) % 4 == 0] == [partitioner])
+
+
+def test_one_key_does_not_contradict_a_dump(cluster):
+    warnings_of(f"produce keyed -k {key_only_of('librdkafka').decode()} -p 0", "x")
+    assert warnings_of("produce keyed --json", dump_of(placed_by("java", range(30), 4))) == ""
+
+
+def test_the_only_key_of_a_topic_reaches_its_partition_or_is_refused(cluster, from_file, monkeypatch):
+    key = key_only_of("librdkafka").decode()
+    warnings_of(f"produce keyed -k {key} -p 0", "x")
+    assert warnings_of(f"produce keyed -k {key}", "x") == ""
+    assert from_file("produce keyed -K :", keyed(range(300)) + f"{key}:x\n").status == 0
+    assert partitions_of_keys(cluster, "keyed") == placed_by("librdkafka", range(300), 4) | {(key, 0)}
+    cluster.reset()
+    warnings_of(f"produce keyed -k {key} -p 0", "x")
+    monkeypatch.setattr("klamm.cli.commands.produce.input_chunks", lambda: iter([b"a:x\n", f"{key}:x\n".encode()]))
+    assert refused("produce keyed -K :") == "key-placement"
+
+
 def dump_of(places):
     return dump(*({"key": key, "partition": index} for key, index in sorted(places, key=lambda each: each[::-1])))
 

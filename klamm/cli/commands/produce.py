@@ -290,11 +290,14 @@ class _Load:
     def _judge_file(self, reread: Callable[[], Iterable[list[bytes]]]) -> InputCheck:
         """Judge the whole input, and create the topic if it is missing. Raises ValueError."""
         reading = self._read_all(self._new_pass(), reread())
-        if reading.has_changed_placement or reading.keeps_partitions != reading.partitions_fit:
-            fit, source_keys = reading.partitions_fit, reading.check.records.source_keys
+        has_changed = reading.has_changed_placement or reading.keeps_partitions != reading.partitions_fit
+        if has_changed or reading.check.late_partitioner:
+            fit, facts = reading.partitions_fit, reading.check.records
             reading = self._new_pass()  # some lines were judged with a placement that the whole file does not get
             reading.keeps_partitions, reading.is_placement_settled = fit, True
-            reading.check.records.source_keys = source_keys
+            reading.check.records.source_keys = facts.source_keys
+            if not has_changed or not fit:  # the partitioner is learned from all keys that will be hashed
+                reading.check.records.hashed_keys = facts.hashed_keys
             self._read_all(reading, reread())
         self._enforce(reading)
         self._check_line_count(reading)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from klamm.client.key_placement import KeyPlacement
+from klamm.client.key_placement import TELLING_KEYS, KeyPlacement
 from klamm.client.operation import ReadClock
 from klamm.client.partitioners import HASHES, JAVA
 from klamm.client.permissions import MAY_DESCRIBE_CONFIGS, MAY_READ, with_permissions
@@ -50,6 +50,7 @@ class WriteCheck:
     - `find_registry` is called once, and only if records have schema ids.
     - `records` takes further facts, such as where a dump's records come from.
     - `partitioner` is the one for the producer. If the plan names none, it is learned when the first key arrives.
+    - `late_partitioner` is set if a later key needs another one to reach its partition. That is also a finding.
 
     A lookup never fails the write, and is left out if the user lacks its permission, because a denial is audited.
     """
@@ -66,6 +67,7 @@ class WriteCheck:
         self.target = TargetFacts()
         self.partitioner = plan.partitioner if plan.partitioner in HASHES else JAVA
         self._has_partitioner = plan.partitioner in HASHES
+        self.late_partitioner = ""
         self._spent_ms = 0.0
         self._permissions: int | None = None
         self._registry: TargetRegistry | None = None
@@ -79,11 +81,15 @@ class WriteCheck:
         yield from self._ask_topic()
         if self.records.schema_uses:
             yield from self._ask_about_schemas()
-        if not self._has_partitioner and self.records.hashed_keys and self.target.placement is not None:
-            self.partitioner = learn_partitioner(self.target.placement, self.records.source_keys)
-            self._has_partitioner = True
-        findings = []
-        for kind, text in judge(self._plan, self.partitioner, self.records, self.target, now_ms):
+        self._learn_partitioner()
+        judged, findings = judge(self._plan, self.partitioner, self.records, self.target, now_ms), []
+        if self.late_partitioner:
+            text = (
+                f"a key has records in {self._plan.topic} where the partitioner {self.late_partitioner} puts it, "
+                f"but earlier keys of the input were placed by {self.partitioner}"
+            )
+            judged.append(Finding(Kind.KEY_PLACEMENT, text))
+        for kind, text in judged:
             if kind not in self._reported:
                 self._reported.add(kind)
                 advice = self._advice.get(kind, "").format(topic=self._plan.topic)
@@ -105,6 +111,18 @@ class WriteCheck:
             if schemas is not None:
                 return (yield from target_queries.messages_in(schemas, self._plan.topic, part, tags))
         return set()
+
+    def _learn_partitioner(self) -> None:
+        placement, keys = self.target.placement, self.records.hashed_keys
+        if self._plan.partitioner in HASHES or placement is None or not keys:
+            return
+        if not self._has_partitioner:
+            self.partitioner = learn_partitioner(placement, self.records.source_keys, keys)
+            self._has_partitioner = True
+        elif placement.key_count < TELLING_KEYS and placement.moves_any(self.partitioner, keys):
+            learned = learn_partitioner(placement, self.records.source_keys, keys)
+            if not placement.moves_any(learned, keys):
+                self.late_partitioner = learned
 
     def _ask_topic(self) -> Work[None]:
         records, target = self.records, self.target

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from klamm.client.key_placement import TELLING_KEYS, KeyPlacement
@@ -9,11 +10,20 @@ from klamm.client.key_placement import TELLING_KEYS, KeyPlacement
 _KAFKA_RETENTION_MS: Final = 7 * 86_400_000
 
 
-def learn_partitioner(target: KeyPlacement, source: KeyPlacement | None = None) -> str:
-    """Return the partitioner that explains the target's keys best. The source's keys settle a tie, and then Java's."""
+def learn_partitioner(target: KeyPlacement, source: KeyPlacement | None = None, keys: Iterable[bytes] = ()) -> str:
+    """Return the partitioner for `keys` and the source's keys: the source's or Java's, unless the target shows another.
+
+    Without a `source`, nothing is known about the input, and the one that explains the target's keys best is returned.
+    """
     if source is None:
         return target.best()
-    return target.best(source.fitting or source.fitting_other_count() or [source.best()])
+    preferred = source.fitting or source.fitting_other_count() or [source.best()]
+    usual, best = preferred[0], target.best(preferred)
+    if target.favors(best, usual):
+        return best
+    # A few keys may fit by chance, as after `produce -p` or added partitions. They count only if the input has them.
+    written = {*keys, *(key for key, _ in source.keys)}
+    return best if target.moves_any(usual, written) and not target.moves_any(best, written) else usual
 
 
 def partitions_fit(kept: KeyPlacement, target: KeyPlacement) -> bool:
