@@ -68,6 +68,9 @@ def test_a_dump_of_kcat_keeps_every_byte(cluster, options):
         b'[{"a": 1}]\n[{"a": 2}]\n',
         b"{\n",
         b'{"topic":"orders","partition":0,"offset":7,"timestamp":1,"value":"tea","reason":"a dead letter"}\n',
+        b'{"topic":"orders","partition":0,"offset":7,"value":"failed payload","error":"NPE"}\n',
+        b'{"topic":"orders","partition":0,"offset":7,"broker":1,"payload":"tea"}\n',
+        b'{"topic":"orders","partition":0,"offset":7,"encoding":"base64","value":"dGVh"}\n',
     ],
 )
 def test_by_default_each_line_is_a_value(cluster, text):

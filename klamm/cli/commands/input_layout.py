@@ -14,6 +14,9 @@ from klamm.schemas.record_json import KNOWN_FIELDS
 from klamm.tuples import NamedTuple
 
 _DUMP_START: Final = re.compile(rb'[\s\[]*\{\s*"topic":\s*"[^"]+",\s*"partition":\s*\d+,\s*"offset":\s*\d+,')
+_DUMP_FIELDS: Final = frozenset(("timestamp", "key", "value", "headers"))
+"""What every line of klamm's dumps and exports has after `_DUMP_START`."""
+_KCAT_FIELDS: Final = frozenset(("ts", "broker", "key", "payload"))
 _ARRAY_OF_OBJECTS: Final = re.compile(rb"\s*\[\s*\{")
 
 
@@ -60,9 +63,10 @@ def _is_record(lines: list[bytes]) -> bool:
         row = read_record_line(next(split_documents([lines]))[0], is_strict=False)
     except ValueError:
         return False
-    is_of_kcat = "payload" in row and "broker" in row
+    if _KCAT_FIELDS.issubset(row):
+        return True
     is_exported = "value_kind" in row or row.get("encoding") == "base64"
-    return is_of_kcat or is_exported or ("value" in row and KNOWN_FIELDS.issuperset(row))
+    return _DUMP_FIELDS.issubset(row) and (is_exported or KNOWN_FIELDS.issuperset(row))
 
 
 def _begins_document(lines: Sequence[bytes]) -> bool:
