@@ -101,6 +101,25 @@ def test_a_dump_or_document_is_read_as_such_or_refused(cluster, text, values):
     assert values_in(cluster) == values + text.splitlines()
 
 
+@pytest.mark.parametrize("content", [ROW, [ROW]], ids=["object", "array"])
+def test_an_indented_dump_may_arrive_in_two_writes(cluster, monkeypatch, content):
+    text = json.dumps(content, indent=2).encode()
+    cuts = range(text.index(b'"') + 1, len(text), 9)
+    for cut in cuts:
+        monkeypatch.setattr("klamm.cli.commands.produce.input_chunks", [text[:cut], text[cut:]].__iter__)
+        assert klamm("produce", "t").status == 0
+    assert values_in(cluster) == [b"tea"] * len(cuts)
+
+
+def test_an_indented_dump_with_a_large_first_record_is_read_as_such_or_refused(cluster, monkeypatch):
+    text = json.dumps(ROW | {"value": "x" * 300_000}, indent=2)
+    assert klamm("produce", "t", stdin=text).status == 0
+    monkeypatch.setattr("klamm.cli.commands.input_layout._HEAD_BYTES_MAX", 100)
+    done = klamm("produce", "t", stdin=text)
+    assert done.status == 1 and "pass --json" in done.err
+    assert values_in(cluster) == [b"x" * 300_000]
+
+
 def test_a_pipe_stops_at_a_document_that_arrives_line_by_line(cluster, monkeypatch):
     monkeypatch.setattr("klamm.cli.commands.produce.input_chunks", lambda: iter([b"{\n", b'"a": 1\n', b"}\n"]))
     done = klamm("produce", "t")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from klamm.cli.commands.json_documents import is_unfinished, split_documents
@@ -14,6 +14,9 @@ from klamm.schemas.record_json import KNOWN_FIELDS
 from klamm.tuples import NamedTuple
 
 _DUMP_START: Final = re.compile(rb'[\s\[]*\{\s*"topic":\s*"[^"]+",\s*"partition":\s*\d+,\s*"offset":\s*\d+,')
+_FIRST_FIELD: Final = b'{"topic":'
+_HEAD_BYTES_MAX: Final = 4 << 20
+"""A dump with a longer first record is not recognized, but refused by `judge_layout`."""
 _DUMP_FIELDS: Final = frozenset(("timestamp", "key", "value", "headers"))
 """What every line of klamm's dumps and exports has after `_DUMP_START`."""
 _KCAT_FIELDS: Final = frozenset(("ts", "broker", "key", "payload"))
@@ -25,6 +28,25 @@ class Layout(NamedTuple):
 
     has_records: bool
     has_documents: bool
+
+
+def read_head(chunks: Iterator[bytes]) -> list[bytes]:
+    """Take the chunks that show the layout: the first line, and the whole first document of what may be a dump."""
+    head, size_bytes, has_line = [], 0, False
+    for chunk in chunks:
+        head.append(chunk)
+        size_bytes += len(chunk)
+        has_line = has_line or b"\n" in chunk
+        if size_bytes >= _HEAD_BYTES_MAX or (has_line and not _is_unfinished_dump(b"".join(head))):
+            break
+    return head
+
+
+def _is_unfinished_dump(head: bytes) -> bool:
+    document = head.lstrip(b"[ \t\r\n")
+    start = b"".join(document[:100].split())[: len(_FIRST_FIELD)]
+    # A lone brace may be a test's broken JSON, which must not wait for the next line.
+    return len(start) > 1 and _FIRST_FIELD.startswith(start) and is_unfinished(document.rpartition(b"\n")[0] or b"{")
 
 
 def recognize(head: bytes, given: Layout) -> Layout:
@@ -44,12 +66,12 @@ def recognize(head: bytes, given: Layout) -> Layout:
 
 def judge_layout(first_lines: Sequence[bytes], used: Layout) -> Finding | None:
     """Return evidence that the first two lines that are not blank have another layout than the one in use."""
-    if used.has_documents or not first_lines:
+    if not first_lines:
         return None
-    if _begins_document(first_lines):
+    if not used.has_documents and _begins_document(first_lines):
         text = "the first lines are one JSON document. With --documents, it is one record, or an array's elements are"
     elif not used.has_records and recognize(first_lines[0], used).has_records:
-        text = "the lines are whole records, and not values: pass --json"
+        text = f"the {'documents' if used.has_documents else 'lines'} are whole records, and not values: pass --json"
     elif first_lines[0].startswith(CSV_HEADER.encode()):
         text = "the input is an export in CSV, which cannot be read back: export JSON Lines"
     else:

@@ -16,7 +16,7 @@ from typing import Final
 from klamm.cli.advisory_client import AdvisoryClient
 from klamm.cli.allowing import add_allow_argument
 from klamm.cli.commands.input_check import Chunk, InputCheck
-from klamm.cli.commands.input_layout import recognize
+from klamm.cli.commands.input_layout import read_head, recognize
 from klamm.cli.commands.input_lines import LineParser
 from klamm.cli.commands.json_documents import split_documents
 from klamm.cli.commands.own_registry import OwnRegistry
@@ -52,8 +52,6 @@ from klamm.system.text_files import as_utf8
 
 _ANY_COUNT: Final = 1 << 31
 """The partition count with which the input for a missing topic is judged, if the broker's default is hidden."""
-_HEAD_CHUNKS: Final = 64
-"""How many chunks without a line end are examined for the layout."""
 _KINDS: Final = (
     Kind.FOREIGN_SCHEMA, Kind.UNENCODED, Kind.OTHER_MESSAGE, Kind.KEY_PLACEMENT, Kind.ORDER, Kind.OWN_RECORDS,
     Kind.RETENTION, Kind.INPUT_FORMAT, Kind.UNCHECKED_SCHEMA,
@@ -232,14 +230,12 @@ class _Load:
         return 0
 
     def _lines(self, progress: Callable[[int], None] | None) -> Iterator[list[bytes]]:
-        """Yield the chunks of lines or documents, in the layout that the input's first line shows."""
-        chunks, head = as_utf8(_input(progress), "the input", may_be_binary=True), []
-        for chunk in chunks:
-            head.append(chunk)
-            if b"\n" in chunk or len(head) == _HEAD_CHUNKS:
-                break
+        """Yield the chunks of lines or documents, in the layout that the input's beginning shows."""
+        chunks = as_utf8(_input(progress), "the input", may_be_binary=True)
+        head: list[bytes] = []
         parser = self._parser
         if Kind.INPUT_FORMAT not in self._args.allow.kinds and not self._args.key_separator:
+            head = read_head(chunks)
             layout = recognize(b"".join(head), parser.layout)
             added = [
                 name
