@@ -116,6 +116,17 @@ def test_a_value_of_eight_bytes_is_a_long_unless_a_schema_fits_it(cluster):
     assert warnings_of("produce plain --json", dump(payment, number)) == ""
 
 
+def test_consume_decodes_eight_bytes_only_with_a_schema_of_the_topic(cluster):
+    prefix = id_prefix(register(cluster, "keyed-value", longs("Count", "n")))
+    values = [prefix + b"\x80\x80\1", prefix + b"\x80\x80\x80"]
+    cluster.produce("plain", values=values)
+    done = klamm("consume", "plain", "-e")
+    assert (done.status, done.err) == (0, "")
+    assert done.out.encode(errors="surrogateescape") == b"\n".join([*values, b""])
+    cluster.produce("keyed", values=values[:1])
+    assert json.loads(klamm("consume", "keyed", "-e").out) == {"n": 8192}
+
+
 def test_binary_data_that_begins_like_an_id(cluster):
     window = ago(0).to_bytes(8)
     starts = [number.to_bytes(4) for number in range(1, 200)] + [(20_000_000).to_bytes(8)]

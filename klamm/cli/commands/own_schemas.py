@@ -52,9 +52,21 @@ class OwnSchemas:
 
         with suppress(*FAILURES):
             schemas, record = self.registry.connection.schemas, one.record
-            works = (decode(schemas, one.topic, part, getattr(record, part), record.headers) for part in PARTS)
-            return any(run_to_completion(each).schema is not None for each in works)
+            for part in PARTS:
+                data = getattr(record, part)
+                decoded = run_to_completion(decode(schemas, one.topic, part, data, record.headers))
+                if decoded.schema is not None and self._is_meant(one, part, data):
+                    return True
         return False
+
+    def _is_meant(self, one: Consumed, part: str, data: bytes) -> bool:
+        """Return whether data that a schema decodes was written with it, by the evidence that a fingerprint needs."""
+        from klamm.runtime.steps import run_to_completion
+
+        try:
+            return bool(run_to_completion(self._fingerprints.of(one.topic, part, data, one.record.headers)))
+        except FAILURES:  # the user may not list the schema's subjects
+            return len(data) != _LONG_BYTES
 
     def json_line(self, one: Consumed) -> str:
         """Format a record with its raw bytes, and with the fingerprints by which another registry's ids are found."""
