@@ -401,6 +401,28 @@ def test_a_topic_that_the_load_creates_keeps_old_records(cluster, from_file):
     assert [len(cluster.records(topic)) for topic in ("from-file", "piped", "young")] == [101, 1, 0]
 
 
+@pytest.mark.parametrize("has_import", [False, True])
+def test_a_refusal_registers_no_schema(cluster, from_file, tmp_path, has_import):
+    (tmp_path / "part.proto").write_text('syntax = "proto3"; message Part {}')
+    imported = 'import "part.proto";' if has_import else ""
+    (tmp_path / "o.proto").write_text(f'syntax = "proto3"; {imported} message O {{ int32 id = 1; }}')
+    command, before = f"produce plain --value-schema {tmp_path / 'o.proto'}", klamm("schemas", "list").out
+    assert from_file(command, '{"id": 1}\n' * 300 + "bad\n").status == 2
+    assert klamm(*command.split(), stdin="bad\n").status == 2
+    assert refused(f"{command} --json", json.dumps({"value": {}, "timestamp": ago(10)})) == "retention"
+    assert klamm("schemas", "list").out == before
+    assert from_file(command, '{"id": 1}').status == klamm(*command.split(), stdin='{"id": 2}').status == 0
+    assert [each.value for each in cluster.records("plain", decode=True)] == [{"id": 1}, {"id": 2}]
+
+
+def test_keys_are_placed_with_the_id_that_their_schema_file_gets(cluster, from_file, tmp_path):
+    (tmp_path / "key.avsc").write_text('"long"')
+    command = f"produce keyed -K : --key-schema {tmp_path / 'key.avsc'}"
+    lines = "".join(f"{number}:x\n" for number in range(30))
+    assert from_file(f"{command} --partitioner librdkafka", lines).status == from_file(command, lines).status == 0
+    assert len({(each.key, each.partition) for each in cluster.records("keyed")}) == 30
+
+
 def test_a_refusal_creates_no_topic(cluster):
     assert refused("produce missing --json", dump({"offset": 1}, {"offset": 0})) == "order"
     assert "missing" not in klamm("topics", "list").out

@@ -187,7 +187,8 @@ class InputCheck:
         own, schemas = self._parser.own, self._parser.schemas
         if self._has_compared_registry or own.is_wanted or schemas is None or schemas.registry is None:
             return
-        if not any(schema_tag(part, getattr(each, part), each.headers) for each in records for part in PARTS):
+        tags = (schema_tag(part, getattr(each, part), each.headers) for each in records for part in PARTS)
+        if not schemas.unregistered and not any(tags):
             return
         self._has_compared_registry = True
         if own.named is None or own.named.url in ("", schemas.registry.address):

@@ -42,6 +42,15 @@ class LineParser:
     def noun(self) -> str:
         return "document" if self.layout.has_documents else "line"
 
+    @property
+    def unregistered_parts(self) -> list[str]:
+        """Which of "key" and "value" have a schema file that `register_files` has yet to register."""
+        return [] if self.schemas is None else list(self.schemas.unregistered)
+
+    def register_files(self) -> None:
+        if self.schemas is not None:
+            self.schemas.register_files()
+
     @cached_property
     def parts_with_subject(self) -> list[str]:
         """Which of "key" and "value" have a subject, and no option that chooses another schema."""

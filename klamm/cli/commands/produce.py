@@ -176,7 +176,7 @@ def _produce(client: Client, args: argparse.Namespace) -> int:
 
 
 class _Load:
-    """Judges standard input, creates a missing topic, and sends the input. The constructor changes no topic."""
+    """Judges standard input, creates a missing topic, and sends the input. The constructor changes nothing."""
 
     def __init__(self, client: Client, advisory: AdvisoryClient, args: argparse.Namespace) -> None:
         self._client, self._advisory, self._args = client, advisory, args
@@ -220,8 +220,7 @@ class _Load:
                     judged = self._judge_file(reread)
                     self._send(reread(progress), self._like(judged))
                 else:
-                    if self._defaults is not None:
-                        self._create_topic(self._judge_start(first))
+                    self._prepare_for(first)
                     self._send(chain([first], chunks) if size is None else reread(progress), self._new_pass())
         except KeyboardInterrupt:
             return self.sender.signals.status or 130
@@ -259,7 +258,9 @@ class _Load:
         args, is_missing = self._args, self._defaults is not None
         # Unless the user has named a partitioner, this command decides by itself whether a dump keeps its partitions.
         partitioner = args.partitioner if args.partitioner in HASHES else SAME
-        checks_keys = args.partition is None and self._count != _ANY_COUNT
+        # A key's partition depends on its schema id, which only registering tells.
+        knows_keys = "key" not in self._parser.unregistered_parts
+        checks_keys = args.partition is None and self._count != _ANY_COUNT and knows_keys
         plan = WritePlan(args.topic, self._count, partitioner, checks_keys, is_empty=is_missing)
         reading = InputCheck(self._client, self._advisory, args, self._parser, plan)
         if is_missing:
@@ -275,16 +276,21 @@ class _Load:
         reading.is_judged, reading.keeps_partitions = True, judged.keeps_partitions
         return reading
 
-    def _judge_start(self, lines: list[bytes]) -> InputCheck:
+    def _prepare_for(self, lines: list[bytes]) -> None:
+        """Register the schema files and create a missing topic, unless the first lines are refused."""
+        if self._defaults is None and not self._parser.unregistered_parts:
+            return
         reading = self._new_pass()
         chunk = reading.read(lines)
         self._enforce(reading)
         if chunk.errors and not chunk.records:
             raise next(iter(chunk.errors.values()))
-        return reading
+        self._parser.register_files()
+        if self._defaults is not None:
+            self._create_topic(reading)
 
     def _judge_file(self, reread: Callable[[], Iterable[list[bytes]]]) -> InputCheck:
-        """Judge the whole input, and create the topic if it is missing. Raises ValueError."""
+        """Judge the whole input, then register the schema files and create a missing topic. Raises ValueError."""
         reading = self._read_all(self._new_pass(), reread())
         has_changed = reading.has_changed_placement or reading.keeps_partitions != reading.partitions_fit
         if has_changed or reading.check.late_partitioner:
@@ -297,6 +303,10 @@ class _Load:
             self._read_all(reading, reread())
         self._enforce(reading)
         self._check_line_count(reading)
+        if parts := self._parser.unregistered_parts:
+            self._parser.register_files()
+            if "key" in parts or reading.check.records.first_own:  # these checks need the bytes with the real ids
+                return self._judge_file(reread)
         if self._defaults is not None:
             expected_count = self._count
             has_settings = self._create_topic(reading)

@@ -9,21 +9,24 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.commands.proto_options import plain_forms
-from klamm.cli.commands.schema_files import SchemaFiles
+from klamm.cli.commands.registry_draft import draft_schema
+from klamm.cli.commands.schema_files import loader_of
+from klamm.cli.connecting import report
 from klamm.cli.name_arguments import decoded_name
 from klamm.findings import Finding, Kind
 from klamm.record_tools.write_check.messages import form_for
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.exported_records import from_export, read_record_line
-from klamm.schemas.files.registering import register
+from klamm.schemas.files.registering import body_with_references, register
 from klamm.schemas.fingerprints import SchemaFinder
-from klamm.schemas.lookup import NO_ID, Form, NoSchemaError, Schema, Schemas
+from klamm.schemas.lookup import NO_ID, Form, NoSchemaError, Schemas
 from klamm.schemas.record_json import PARTS, SCHEMA_TYPES, as_shown, read_json_line
 from klamm.schemas.record_values import choice_in, encode, find_form, parse_choice, with_local_ids
 
 if TYPE_CHECKING:
     from klamm.cli.commands.registry_client import RegistryClient
     from klamm.client.producing import NewRecord
+    from klamm.schemas.files.loading import LoadedSchema, Loader
 
 _NOT_FOUND: Final = 404
 
@@ -35,8 +38,8 @@ class SchemaInput:
     - `recent_messages` returns the Protobuf messages of the topic's last keys or values.
     - `findings` gets the first finding of each kind.
 
-    The constructor registers the schema files that the command-line options name. It raises ValueError, OSError or
-    ProtocolError if that fails.
+    The constructor changes nothing, and raises ValueError, OSError or ProtocolError. Until `register_files` is called,
+    the parts in `unregistered` are encoded with a placeholder as their schema id, so they can be judged but not sent.
     """
 
     def __init__(
@@ -50,12 +53,13 @@ class SchemaInput:
         self.registry, self._args, self._findings = registry, args, findings
         self._recent_messages = cache(recent_messages)
         self._without_registry = Schemas(None)
+        self.unregistered: dict[str, LoadedSchema] = {}
         self._chosen: dict[str, Form | None] = dict(plain_forms(args))
         """The schemas that command-line options have selected, under the keys "key" and "value"."""
         self._latest: dict[str, Form | None] = {}
         """The latest key and value schemas of the topic. They are used if no option selects a schema."""
         if self.registry is not None:
-            self._choose_registered(self.registry, parts)
+            self._choose_registered(parts)
         self._forms = self._latest | self._chosen
         self._finder = SchemaFinder(self._schemas, args.topic)
         self._fixed: dict[str, Any] = {}
@@ -70,8 +74,8 @@ class SchemaInput:
     def _schemas(self) -> Schemas:
         return self._without_registry if self.registry is None else self.registry.schemas
 
-    def _choose_registered(self, registry: RegistryClient, parts: Sequence[str]) -> None:
-        files = SchemaFiles(registry, self._args, registers_imports=True)
+    def _choose_registered(self, parts: Sequence[str]) -> None:
+        files = loader_of(self._args)
         for part in [part for part in PARTS if part not in self._chosen]:
             text, message = getattr(self._args, f"{part}_schema"), getattr(self._args, f"{part}_message") or ""
             try:
@@ -81,6 +85,20 @@ class SchemaInput:
                     self._latest[part] = latest
             except ValueError as error:
                 raise ValueError(f"--{part}-schema {text or 'latest'}: {error}") from None
+
+    def register_files(self) -> None:
+        """Register the schema files that the options name. Raises ValueError, OSError or ProtocolError."""
+        topic = self._args.topic
+        for part, loaded in self.unregistered.items():
+            try:
+                content = run_to_completion(body_with_references(self._schemas, loaded, report, registers=True))
+                stored = run_to_completion(register(self._schemas, f"{topic}-{part}", content))
+                choice = {"id": stored["id"], "message": getattr(self._args, f"{part}_message") or ""}
+                form = run_to_completion(find_form(self._schemas.fresh(), topic, part, choice))
+            except ValueError as error:
+                raise ValueError(f"--{part}-schema {getattr(self._args, f'{part}_schema')}: {error}") from None
+            self._chosen[part] = self._forms[part] = form
+        self.unregistered = {}
 
     def end_chunk(self) -> None:
         """Note that the next lines may come much later, as in a pipe that follows a topic."""
@@ -191,7 +209,7 @@ class SchemaInput:
         advice = "Choose the message with --key-message or --value-message"
         self._findings.setdefault(finding.kind, finding._replace(text=f"{finding.text}. {advice}"))
 
-    def _latest_of(self, files: SchemaFiles, part: str) -> Form | None:
+    def _latest_of(self, files: Loader, part: str) -> Form | None:
         try:
             return self._form(files, part, "latest", "")
         except NoSchemaError as error:
@@ -199,13 +217,13 @@ class SchemaInput:
                 raise
             return None
 
-    def _form(self, files: SchemaFiles, part: str, text: str, message: str) -> Form | None:
+    def _form(self, files: Loader, part: str, text: str, message: str) -> Form | None:
         choice, topic = parse_choice(decoded_name(text)), self._args.topic
         if not text.startswith("subject:") and (kind := SCHEMA_TYPES.get(os.path.splitext(text)[1].lower())):
-            content = files.body(kind, text)
-            if message and kind == "PROTOBUF":  # check the message name before registering anything
-                Schema(0, kind, "", run_to_completion(self._schemas.codecs_of(content))).form(message)
-            choice = {"id": run_to_completion(register(self._schemas, f"{topic}-{part}", content))["id"]}
+            loaded = self.unregistered[part] = files.load(kind, text)
+            if message and kind != "PROTOBUF":
+                raise ValueError(f"the schema is not Protobuf, so it has no message {message}")
+            return draft_schema(self._schemas, loaded).form(message)
         if choice is None:
             if message:
                 raise ValueError(f"--{part}-message needs a schema")
