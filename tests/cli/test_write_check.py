@@ -14,6 +14,8 @@ from klamm.cli.commands import own_registry
 from klamm.client.key_placement import KeyPlacement
 from klamm.client.partitioners import HASHES
 from klamm.http.message import Response
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.record_tools.write_check import check, target_queries
 from klamm.record_tools.write_check.facts import InputFacts
 from klamm.runtime.steps import run_to_completion
@@ -421,6 +423,25 @@ def test_keys_are_placed_with_the_id_that_their_schema_file_gets(cluster, from_f
     lines = "".join(f"{number}:x\n" for number in range(30))
     assert from_file(f"{command} --partitioner librdkafka", lines).status == from_file(command, lines).status == 0
     assert len({(each.key, each.partition) for each in cluster.records("keyed")}) == 30
+
+
+@pytest.mark.parametrize("obstacle", ["", "denied", "created by another"])
+def test_a_pipe_lifts_the_retention_of_its_own_topic_for_a_later_old_record(cluster, monkeypatch, obstacle):
+    def chunks():
+        if obstacle == "created by another":
+            cluster.create_topic("piped")
+        for days in 0, 30, 40:
+            yield json.dumps({"value": "x", "timestamp": ago(days)}).encode() + b"\n"
+
+    def deny(*_):
+        raise KafkaError(errors.TOPIC_AUTHORIZATION_FAILED, "denied")
+
+    monkeypatch.setattr("klamm.cli.commands.produce.input_chunks", chunks)
+    if obstacle == "denied":
+        monkeypatch.setattr("klamm.cli.commands.produce.alter_configs", deny)
+    assert refused("produce piped --json") == "retention" if obstacle else warnings_of("produce piped --json") == ""
+    cluster.advance("8d")
+    assert len(cluster.records("piped")) == (0 if obstacle else 3)
 
 
 def test_a_refusal_creates_no_topic(cluster):

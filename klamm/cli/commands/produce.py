@@ -9,7 +9,7 @@ import random
 import re
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from itertools import chain
 from typing import Final
 
@@ -36,12 +36,14 @@ from klamm.cli.progress import file_size, progress_bar
 from klamm.cli.record_streams import LineProducer, input_chunks, split_lines
 from klamm.client.auto_creation import TopicDefaults, create_missing, topic_defaults
 from klamm.client.blocking import Client
+from klamm.client.configs import TOPIC, alter_configs
 from klamm.client.key_placement import AUTO, PARTITIONERS, SAME, find_placement
 from klamm.client.partitioners import HASHES
 from klamm.client.producing import Producer
 from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.findings import Kind
 from klamm.kproto.compression import NAMES
+from klamm.kproto.errors import KafkaError
 from klamm.record_tools.number_sets import ENDLESS, EVERY_NUMBER, NumberSet
 from klamm.record_tools.write_check.choices import settings_for_load
 from klamm.record_tools.write_check.facts import TopicSettings, WritePlan
@@ -196,7 +198,7 @@ class _Load:
         self._chunk = Chunk({}, {})
         self.sender = LineProducer(client, self._producer, lambda _, number: self._chunk.record_of(number), args.lines)
         self._warned: set[Kind] = set()
-        self._has_placed_by_key = False
+        self._has_placed_by_key = self._has_created_topic = False
         self._is_input_complete = False
 
     def run(self) -> int:
@@ -326,6 +328,10 @@ class _Load:
         """Create the topic, and return whether it needs settings of its own to keep the records."""
         assert self._defaults is not None
         settings = settings_for_load(reading.check.records.oldest_ms, now_ms(), self._defaults.retention_ms)
+        try:  # another client may have created it while this one was waiting for input
+            self._client.run(find_topic(self._args.topic))
+        except NoSuchPartition:
+            self._has_created_topic = True
         self._count, self._defaults = self._client.run(create_missing(self._args.topic, settings)), None
         self._check_partition()
         return bool(settings)
@@ -335,6 +341,8 @@ class _Load:
             self._client.run(self._producer.make_idempotent())
         for lines in chunks:
             self._chunk = reading.read(lines)
+            if self._has_created_topic and Kind.RETENTION in reading.findings:
+                self._keep_old_records(reading)
             self._enforce(reading)
             if self._args.partitioner is None and not reading.keeps_partitions and not self._has_placed_by_key:
                 self._has_placed_by_key = True
@@ -343,6 +351,13 @@ class _Load:
             self.sender.send(lines)
         self._is_input_complete = True
         self._check_line_count(reading)
+
+    def _keep_old_records(self, reading: InputCheck) -> None:
+        """Lift the retention of the topic that this load has created. If the broker refuses, the finding stands."""
+        self._has_created_topic = False  # one attempt is enough
+        with suppress(KafkaError):
+            self._client.run(alter_configs(TOPIC, self._args.topic, [("retention.ms", "-1")]))
+            del reading.findings[Kind.RETENTION]
 
     def _enforce(self, reading: InputCheck, only: Kind | None = None) -> None:
         allowed = self._args.allow
