@@ -148,6 +148,14 @@ def test_keys_of_a_topic_with_a_key_subject_are_checked(cluster):
     assert "foreign-schema" in refused("produce plain --json", dump({"key": binary(id_prefix(99) + b"\2a")}))
 
 
+@pytest.mark.parametrize(("options", "line"), [("-k ann", "x"), ("-K :", "ann:x"), ("-k ann --json", '{"value": "x"}')])
+def test_a_key_that_does_not_fit_its_subject_can_be_allowed(cluster, options, line):
+    register(cluster, "plain-key", "string")
+    assert refused(f"produce plain {options}", line) == "unencoded"
+    assert warnings_of(f"produce plain {options} --allow unencoded", line) == ""
+    assert [(each.key, each.value) for each in cluster.records("plain")] == [(b"ann", b"x")]
+
+
 def test_ids_that_cannot_be_looked_up(cluster, monkeypatch):
     raw = klamm("consume", "typed", "--exit", "--json").out.replace('"typed"', '"old"')
     monkeypatch.setattr(own_registry, "find_registry", lambda client: None)  # as with Apache Kafka

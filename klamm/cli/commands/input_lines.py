@@ -37,6 +37,8 @@ class LineParser:
         self.has_options = _check_options(args, own)
         """Whether the user has asked for schemas. Otherwise only the broker's registry may give some."""
         self.schemas = self._open_schemas() if self.has_options else None
+        if self.schemas is not None:  # without options, a key that does not fit is a finding
+            self.schemas.check_key_option()
 
     @property
     def noun(self) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 from collections.abc import Callable, Sequence
-from functools import cache
+from functools import cache, cached_property
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.commands.proto_options import plain_forms
@@ -62,9 +62,16 @@ class SchemaInput:
             self._choose_registered(parts)
         self._forms = self._latest | self._chosen
         self._finder = SchemaFinder(self._schemas, args.topic)
-        self._fixed: dict[str, Any] = {}
-        if args.key is not None:
-            self._fixed = self._fields("key", args.key, "--key")
+
+    @cached_property
+    def _fixed(self) -> dict[str, Any]:
+        """The fields that --key gives each line. Raises ValueError if the key has a schema, and is not JSON."""
+        return {} if self._args.key is None else self._fields("key", self._args.key, "--key")
+
+    def check_key_option(self) -> None:
+        """Raise ValueError if --key needs to be JSON, and is not."""
+        if self._args.key is not None:
+            self._fields("key", self._args.key, "--key")
 
     @property
     def parts_with_latest(self) -> list[str]:
