@@ -84,7 +84,7 @@ def test_json_lines_copy_every_part_of_a_record(cluster):
     values = klamm("consume", "target", "--exit", "-p", "2", "-f", "%v|").out
     assert values.encode(errors="surrogateescape") == bytes(range(256)) + b"|null|"
     done = klamm("produce", "narrow", "--json", stdin=lines)
-    assert (done.status, done.err.count("do not fit narrow"), len(records_of("narrow"))) == (0, 1, len(data))
+    assert (done.status, done.err, len(records_of("narrow"))) == (0, "", len(data))
 
 
 @pytest.mark.parametrize(

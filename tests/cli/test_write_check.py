@@ -361,6 +361,12 @@ def test_a_dump_keeps_its_partitions_only_if_they_fit(cluster, source_count):
     assert partitions_of_keys(cluster, "keyed") == placed_by("librdkafka" if source_count > 1 else "java", range(60), 4)
 
 
+def test_only_a_target_with_several_partitions_gets_a_notice_about_the_placement(cluster):
+    lines = dump_of(placed_by("java", range(30), 8))
+    assert warnings_of("produce plain --json", lines) == ""
+    assert "the keys choose the partitions" in warnings_of("produce keyed --json", lines)
+
+
 def test_a_dump_of_a_custom_partitioner_keeps_its_partitions(cluster, from_file):
     places = {(f"user-{number}", number % 4) for number in range(60)}
     assert from_file("produce keyed --json", dump_of(places)).err == ""  # the first lines only show partition 0

@@ -346,7 +346,8 @@ class _Load:
             self._enforce(reading)
             if self._args.partitioner is None and not reading.keeps_partitions and not self._has_placed_by_key:
                 self._has_placed_by_key = True
-                report(f"the source's partitions do not fit {self._args.topic}, so the keys choose the partitions")
+                if self._count > 1:
+                    report(f"the source's partitions do not fit {self._args.topic}, so the keys choose the partitions")
             self._producer.partitioner = reading.check.partitioner
             self.sender.send(lines)
         self._is_input_complete = True
