@@ -11,8 +11,10 @@ import re
 from collections.abc import Collection, Iterable
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
-from operator import ne
 from typing import Final
+
+from klamm.system.typos import differ_in_one_letter, letters_of
+from klamm.system.typos import is_clear_typo as is_clear_typo
 
 _SIMILARITY: Final = 0.8
 _DEAD_LETTERS: Final = "dlq"
@@ -22,10 +24,10 @@ _COMPARED_MAX: Final = 1000
 
 def similar_name(name: str, known: Iterable[str]) -> str | None:
     """Return the known name that is most like `name`, such as "orders" for "order" or "Orders", or None."""
-    by_letters = {_letters(each): each for each in known if each != name}
-    if _letters(name) in by_letters:
-        return by_letters[_letters(name)]
-    matches = get_close_matches(_letters(name), list(by_letters)[:_COMPARED_MAX], 1, _SIMILARITY)
+    by_letters = {letters_of(each): each for each in known if each != name}
+    if letters_of(name) in by_letters:
+        return by_letters[letters_of(name)]
+    matches = get_close_matches(letters_of(name), list(by_letters)[:_COMPARED_MAX], 1, _SIMILARITY)
     return by_letters[matches[0]] if matches else None
 
 
@@ -48,16 +50,11 @@ def misspelling_of(name: str, known: Collection[str]) -> str | None:
     if similar is None or are_siblings(name, similar):
         return None
     # Two different words, as in "stock-reserved" and "stock-released", are two things, however similar they look.
-    if not is_clear_typo(name, similar) and not _differ_in_one_letter(name, similar):
+    if not is_clear_typo(name, similar) and not differ_in_one_letter(name, similar):
         return None
     # Names can differ in a short label on purpose: "groupA" and "groupB", or "eu.shop" and "us.shop".
     label = r"(?<![^-_.])[^-_.]{1,3}(?![^-_.])|(?<=[a-z])[A-Z]$"
     return None if re.sub(label, "?", name) == re.sub(label, "?", similar) else similar
-
-
-def _differ_in_one_letter(name: str, other: str) -> bool:
-    letters, other_letters = _letters(name), _letters(other)
-    return len(letters) == len(other_letters) and sum(map(ne, letters, other_letters)) == 1
 
 
 def are_same_dead_letters(name: str, other: str) -> bool:
@@ -72,23 +69,7 @@ def _words(name: str) -> list[str]:
     return re.sub(r"\b(dlq|dlt|dead ?letters?( queue| topic)?|dead)\b", _DEAD_LETTERS, spaced).split()
 
 
-def is_clear_typo(name: str, meant: str) -> bool:
-    """Return whether two names differ only in case, separators, one missing letter or two swapped neighbours.
-
-    A replaced letter does not count, because that often gives another word: "shipping" and "shopping". Nor does an
-    added digit, as in "billing2".
-    """
-    short, long = sorted((_letters(name), _letters(meant)), key=len)
-    shortened = (long[:at] + long[at + 1 :] for at in range(len(long)) if not long[at].isdigit())
-    swapped = (long[:at] + long[at + 1] + long[at] + long[at + 2 :] for at in range(len(long) - 1))
-    return short in (long, *shortened, *swapped)
-
-
 def suggestion(name: str, known: Iterable[str]) -> str:
     """Return the end of an error message, such as "; did you mean orders?", or "" if no known name is similar."""
     similar = similar_name(name, known)
     return "" if similar is None else f"; did you mean {similar}?"
-
-
-def _letters(name: str) -> str:
-    return re.sub("[-_. ]", "", name.lower())

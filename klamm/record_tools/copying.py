@@ -24,6 +24,7 @@ from klamm.findings import Finding, Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.record_tools.number_sets import EVERY_NUMBER, NumberSet, offsets_text
+from klamm.record_tools.selection import EARLIER_OFFSETS
 from klamm.record_tools.time_order import KeyTimes, MergingReader
 from klamm.record_tools.write_check.check import WriteCheck
 from klamm.record_tools.write_check.choices import learn_partitioner
@@ -160,6 +161,18 @@ class Copy:
             plan.target, 0, partitioner=hashing, compression=plan.compression, stops_at_failure=True
         )
         self._rewind()
+        if plan.group_id is not None and self._selection.has_filter and self.offsets_left:
+            yield from self._study_earlier_records()
+
+    def _study_earlier_records(self) -> Work[None]:
+        """Show the filter the records before the group's position, which tell what is normal in the topic."""
+        earlier = {each: Position("offset", max(start - EARLIER_OFFSETS, 0)) for each, start in self._starts.items()}
+        starts = yield from self._run(find_positions(earlier))
+        stable_ends = yield from self._run(list_stable_ends(list(starts)))
+        ends = {each: min(start, stable_ends[each]) for each, start in self._starts.items()}
+        reader = Reader(starts, ends, is_committed=True, step=SHORT_STEP)
+        while not reader.is_done:
+            yield from self._selection.study((yield from self._run(reader.read(_WAIT_MS))))
 
     def _rewind(self) -> None:
         for partition, start in self._starts.items():

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator
+from collections.abc import Collection, Container, Iterator
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.record_tools.filter_syntax import ORDERS, has_value_form, is_number, quoted
 from klamm.system.humanize import noun_for
+from klamm.system.typos import differ_in_one_letter, is_clear_typo, letters_of
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -20,7 +21,10 @@ _TYPO_LENGTH_MIN: Final = 4
 """Shorter names often differ in one letter on purpose, as `id` and `uid`."""
 _ENUM_VALUES_MAX: Final = 20
 """A field with few values that repeat is a status or a type. In other fields, similar values are just other values."""
+_SHAPE_RECORDS_MIN: Final = 10
+"""How many records show that a topic holds no JSON objects. Fewer can be poison records, as dead letters often are."""
 _DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
+_NUMBER: Final = re.compile(r"^-\d+|\d+")
 
 
 class Stage(Enum):
@@ -61,8 +65,7 @@ def judge(facts: FilterFacts, stage: Stage, warned: Container[str] = ()) -> list
     for each in facts.terms:
         subject = f"absent {each.term.field}"
         if subject not in warned and (text := _about_absence(each, stage)):
-            # Without a cause, the field may be optional, and missing only in these records.
-            doubts.append(Doubt(subject, text, is_evident=not each.is_field_known and bool(_cause(each))))
+            doubts.append(Doubt(subject, text, is_evident=_is_path_mistaken(each)))
         if stage is not Stage.READING:  # these can wait for complete counts
             doubts += _about_contents(each, facts.records, stage)
     first_of_subject: dict[str, Doubt] = {}
@@ -114,12 +117,24 @@ def _cause(facts: TermFacts) -> str:
     if facts.json_text_depth is not None:
         path = _path(facts, facts.json_text_depth)
         return f"{path} is a string with JSON in it, which a colon can search, as in {path}:TEXT"
-    wanted = facts.route[facts.depth]
-    if similar := next((name for name in facts.names if _is_similar(name, wanted)), ""):
+    if similar := _most_similar(facts.route[facts.depth], facts.names):
         return f"A record has the similar name {_short(similar)}"
     if facts.unstructured + facts.unreadable == facts.absent:
         return f"No {facts.part} was a JSON object"
     return ""
+
+
+def _is_path_mistaken(facts: TermFacts) -> bool:
+    """Return whether the records show that a field cannot exist. If not, it may just be optional."""
+    if facts.is_field_known:
+        return False
+    if facts.list_depth or facts.json_text_depth:  # the records have the path's first steps, so they are no poison
+        return True
+    if any(_is_typo(facts.route[facts.depth], name) for name in facts.names):
+        return True
+    has_other_shape = 0 in (facts.list_depth, facts.json_text_depth) and not facts.names
+    has_no_object = has_other_shape or facts.unstructured + facts.unreadable == facts.absent
+    return has_no_object and facts.absent >= _SHAPE_RECORDS_MIN
 
 
 def _about_list(facts: TermFacts, depth: int) -> str:
@@ -154,13 +169,14 @@ def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterat
             f"Write '{comparison}' with both kinds of quotes in a shell, or put `and` before a search",
             is_evident=bool(facts.whole_text),
         )
-    elif (meant := _meant_value(facts, record_count)) is not None:
+    elif near_miss := _near_miss(facts, record_count):
+        meant, is_evident = near_miss
         shown = quoted(_short(meant)) if isinstance(meant, str) else repr(meant).lower()
         yield Doubt(
             f"value {term.source}",
             f"{source} was {_truth(facts)} for all {_records(facts.present)} with {_short(term.field)}, "
             f"which has values such as {shown}. It compares exactly, with one value",
-            is_evident=True,
+            is_evident=is_evident,
         )
     for word in facts.or_words_elsewhere:
         if word in facts.or_words_in_field or (is_number(word) and is_number(term.text)):
@@ -172,11 +188,12 @@ def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterat
             )
 
 
-def _meant_value(facts: TermFacts, record_count: int) -> Any:
-    """Return a value that the records have and that an equality has narrowly missed, or None.
+def _near_miss(facts: TermFacts, record_count: int) -> tuple[Any, bool] | None:
+    """Return a value that an equality has narrowly missed, and whether it was evidently meant, or None.
 
-    A value that no record has is normal, as in a search for an id. It is doubtful only if the records have it in
-    another spelling, or if the field never has its type.
+    A value that no record has is normal, as in a search for an id. It is a mistake if the records have it in another
+    spelling or without a clear typo, or if the field never has its type. A replaced letter is only doubtful, because
+    `shop-b` is as good a value as `shop-a`.
     """
     # A term that only some records have reached, as in `key=a value.status=Paid`, may be right for the others.
     if facts.has_been_equal or facts.tested < record_count:
@@ -184,18 +201,20 @@ def _meant_value(facts: TermFacts, record_count: int) -> Any:
     text, values = facts.term.text, [value for value in facts.values if value is not None]
     types = {type(value) for value in values}
     if types == {bool}:
-        return None if text in ("true", "false") else values[0]
+        return None if text in ("true", "false") else (values[0], True)
     if types and bool not in types and not any(issubclass(each, str) for each in types):
-        return None if is_number(text) else values[0]
+        return None if is_number(text) else (values[0], True)
     texts = list(dict.fromkeys(values))
     if types != {str}:  # a subclass of str is a decimal or a time, which has many spellings
         return None
     is_like_enum = len(texts) <= _ENUM_VALUES_MAX and len(values) >= 2 * len(texts)
     if is_like_enum and is_number(text) and not any(character.isdigit() for each in texts for character in each):
-        return texts[0]
-    return next(
-        (each for each in texts if _is_spelling(facts.term, each) or (is_like_enum and _is_similar(text, each))), None
-    )
+        return texts[0], True
+    for each in texts:
+        if _is_spelling(facts.term, each):
+            return each, True
+    similar = _most_similar(text, texts) if is_like_enum else ""
+    return (similar, _is_typo(text, similar)) if similar else None
 
 
 def _is_spelling(term: Term, value: str) -> bool:
@@ -224,19 +243,25 @@ def _unmet_text(facts: TermFacts, record_count: int) -> str:
     return " ".join([term.text, *term.next_words]) if facts.has_met_spaces or not facts.selected else ""
 
 
-def _is_similar(name: str, wanted: str) -> bool:
-    """Return whether two names differ only in their style, as `orderRef` and `order_ref`, or by one typing error."""
-    one, other = (each.replace("_", "").replace("-", "").lower() for each in (name, wanted))
-    if one == other:
-        return True
-    if min(len(one), len(other)) < _TYPO_LENGTH_MIN or abs(len(one) - len(other)) > 1:
+def _most_similar(wanted: str, names: Collection[str]) -> str:
+    """Return the name of which `wanted` is a clear typo, or else one that differs in one letter, or ""."""
+    typos = (name for name in names if _is_typo(wanted, name))
+    others = (name for name in names if _may_be_mistyped(wanted, name) and differ_in_one_letter(wanted, name))
+    return next(typos, "") or next(others, "")
+
+
+def _is_typo(wanted: str, name: str) -> bool:
+    """Return whether two names differ only in their style, as `orderRef` and `order_ref`, or by a clear typo."""
+    if letters_of(wanted) == letters_of(name):
+        return _NUMBER.findall(wanted) == _NUMBER.findall(name)  # "1.5" is not "15"
+    return _may_be_mistyped(wanted, name) and is_clear_typo(wanted, name)
+
+
+def _may_be_mistyped(wanted: str, name: str) -> bool:
+    short, long = sorted(len(letters_of(each)) for each in (wanted, name))
+    if short < _TYPO_LENGTH_MIN or long - short > 1:
         return False
-    while one and one[0] == other[:1]:
-        one, other = one[1:], other[1:]
-    if one[:1].isdigit() or other[:1].isdigit():  # `line1` and `line2` are two fields
-        return False
-    is_swapped = one[:2] == other[:2][::-1] and one[2:] == other[2:]
-    return is_swapped or one[1:] == other[1:] or one[1:] == other or one == other[1:]
+    return _NUMBER.findall(wanted) == _NUMBER.findall(name)  # `line1` and `line2` are two fields
 
 
 def _described(value: Any) -> str:

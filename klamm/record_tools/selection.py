@@ -27,6 +27,8 @@ _SCHEMA_HEADER: Final = b"_schema_id"
 
 It is searched for like a filter's word, so that a record with such a header is always decoded and tested.
 """
+EARLIER_OFFSETS: Final = 100
+"""How far before a group's position a filter's trial begins. The few records since the last run prove little."""
 _SURVEYED_RECORDS: Final = 1000
 """How many records are searched for a field that a term has not found in the records that reached it."""
 
@@ -105,6 +107,13 @@ class Selection:
             if len(chosen) == limit:
                 break
         return chosen
+
+    def study(self, consumed: list[Consumed]) -> Work[None]:
+        """Count records for the verdict only. They are not chosen, so it does no harm if one cannot be decoded."""
+        if self._filter is not None:
+            undecoded = self._filter.facts.first_undecoded
+            yield from self.matching(consumed)
+            self._filter.facts.first_undecoded = undecoded
 
     def matching_indexes(
         self, partition: TopicPartition, records: list[Record], limit: int | None = None

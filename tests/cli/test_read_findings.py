@@ -200,3 +200,13 @@ def test_plain_lines_warn_of_what_they_lose(cluster, topic, value, options):
     done = klamm(*command)
     assert (done.status, done.err.count("--allow lossy-output")) == (0, 1)
     assert klamm(*command, "--allow", "lossy-output") == (0, done.out, "")
+
+
+@pytest.mark.parametrize("command", ["consume {0} --exit --group {0}", "copy {0} {0}-copy --group {0}"])
+def test_poison_records_do_not_block_a_group(topic, target, command):
+    words = [*command.format(topic).split(), "--from-beginning" if "consume" in command else "--offset=start"]
+    for lines in ["not json"], ['{"reason": "timeout"}'], ["not json"] * 12:
+        klamm("produce", topic, stdin="\n".join(lines))
+        assert klamm(*words, "--filter", "value.reason=timeout").status == 0
+    klamm("produce", topic, stdin="not json")
+    assert refusal(*words, "--filter", "value.raeson=timeout") == ["filter"]

@@ -285,3 +285,41 @@ def test_a_long_is_not_taken_for_a_schema_id(text, key, value, status, is_undeco
     _, selection = search(text, records_of([value], key), registry=status and registry(status))
     assert selection.has_undecoded == is_undecoded
     assert len(selection.warnings) == is_undecoded
+
+
+def verdict_of(text, values):
+    """Return the numbers of evident mistakes and of other warnings."""
+    _, selection = search(text, records_of(values))
+    return tuple(map(len, selection.verdict(is_done=True)))
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("value.zone=us-east-1b", (0, 1)),
+        ("value.tenant=shop-b", (0, 1)),
+        ("value.cur!=USDT", (0, 1)),
+        ("value.cur!=USD", (0, 0)),
+        ("value.release=v11.0", (0, 0)),
+        ("value.tone=low", (0, 1)),
+        ("value.tone is null", (0, 1)),
+        ("value.tenant=shpo-a", (1, 0)),
+        ("value.tenant=shop_a", (1, 0)),
+        ("value.cur!=usdc", (1, 0)),
+        ("value.tennant=shop-a", (1, 0)),
+    ],
+)
+def test_a_replaced_letter_is_no_evident_mistake(text, expected):
+    value = {"zone": "us-east-1a", "tenant": "shop-a", "cur": "USDC", "release": "v1.10"}
+    assert verdict_of(text, [value] * 20) == expected
+
+
+def test_a_clear_typo_is_found_beside_a_name_with_a_replaced_letter():
+    assert verdict_of("value.stats=a", [{"state": "a", "status": "a"}]) == (1, 0)
+    assert verdict_of("value.s=stats", [{"s": "state"}, {"s": "status"}] * 2) == (1, 0)
+
+
+@pytest.mark.parametrize("poison", [b"not json", b'{"cut', b"\xff\xfe", b"[1]", b'"{\\"reason\\": 1}"'])
+def test_a_few_poison_records_do_not_show_that_a_topic_has_no_objects(poison):
+    assert verdict_of("value.reason=timeout", [poison] * 9) == (0, 1)
+    assert verdict_of("value.reason=timeout", [poison] * 10) == (1, 0)

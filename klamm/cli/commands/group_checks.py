@@ -18,8 +18,6 @@ if TYPE_CHECKING:
     from klamm.client.offsets import Position
     from klamm.kproto.request import TopicPartition
 
-_EARLIER_OFFSETS: Final = 100
-"""How far before the group's position a filter's trial begins. The few records since the last run prove little."""
 _CLEARING_RECORDS: Final = 1000
 """A trial ends once this many records have shown no mistake. A refusal rests on all records."""
 _WAIT_MS: Final = 100
@@ -36,11 +34,13 @@ def check_group(client: Client, args: argparse.Namespace, start: Position, sourc
 def _try_filter(
     client: Client, args: argparse.Namespace, starts: dict[TopicPartition, int], source: SchemaSource | None
 ) -> bool:
-    from klamm.runtime.steps import run_to_completion  # imports asyncio, which is only needed with a filter
+    # These import asyncio, which is only needed with a filter.
+    from klamm.record_tools.selection import EARLIER_OFFSETS
+    from klamm.runtime.steps import run_to_completion
 
     is_committed = args.isolation_level == "read_committed"
     ranges = client.run(log_ranges(starts, is_committed=is_committed))
-    positions = {each: max(starts[each] - _EARLIER_OFFSETS, first) for each, (first, _) in ranges.items()}
+    positions = {each: max(starts[each] - EARLIER_OFFSETS, first) for each, (first, _) in ranges.items()}
     reader = Reader(positions, {each: end for each, (_, end) in ranges.items()}, is_committed=is_committed)
     selection = selection_of(args.filter, source)
     count = 0
