@@ -123,6 +123,9 @@ class Copy:
         self._key_times = KeyTimes()
         self._hidden = ""
         """Says which open transactions have cut the range short."""
+        self._first_skipped: Consumed | None = None
+        """The first record that the source offsets leave out, although the group would commit it."""
+        self._committed: _Offsets = {}
         self.warnings: list[str] = []
         self.on_warning: Callable[[str], object] = lambda text: None
         self.examples: list[tuple[Consumed, int]] = []
@@ -198,6 +201,13 @@ class Copy:
         findings = [*mistakes, *(each for each in self._findings if each.kind is not Kind.ORDER or not is_ordered)]
         if self._hidden and self._sent.total() != self._plan.limit:
             findings.append(Finding(Kind.INCOMPLETE, self._hidden))
+        if skipped := self._first_skipped:
+            text = (
+                f"the source offsets leave out {skipped.topic}-{skipped.partition_index}, offset "
+                f"{skipped.record.offset}, but group {self._plan.group_id} would commit it, so no later copy would "
+                "send it. Include the offsets from the group's position on, or leave out the group"
+            )
+            findings.append(Finding(Kind.INCOMPLETE, text))
         if not self._plan.is_dry_run:
             self._rewind()
         return findings
@@ -216,6 +226,7 @@ class Copy:
             except KafkaError as error:
                 cause = "it has members" if error.code == errors.UNKNOWN_MEMBER_ID else error.message
                 raise KafkaError(error.code, f"group {self._plan.group_id} has refused a commit: {cause}") from None
+            self._committed = offsets
 
     def _chosen_partitions(self) -> Sequence[int]:
         """Return the partitions to read, or none for all. Raises ValueError."""
@@ -255,7 +266,8 @@ class Copy:
                 self._warn(f"{name}-{index} is read from offset {starts[each]}, so earlier ones are left out")
             if first > ends[each]:
                 self._warn(f"{name}-{index} is read up to offset {ends[each]}, so nothing of it is sent")
-            starts[each] = max(starts[each], first)
+            if plan.group_id is None:  # a group commits what lies between, so the trial must see that
+                starts[each] = max(starts[each], first)
         return starts, {each: max(starts[each], end) for each, end in ends.items()}
 
     def _find_starts(self, partitions: list[TopicPartition], now_ms: int) -> Work[_Offsets]:
@@ -320,7 +332,12 @@ class Copy:
             matching = yield from self._selection.matching(records, None if left is None else left - len(chosen))
             chosen += matching
             if len(chosen) == left:
-                self._reader.put_back(read[read.index(chosen[-1]) + 1 :])
+                taken = read.index(chosen[-1]) + 1
+                self._reader.put_back(read[taken:])
+                read = read[:taken]
+            if offsets is not None and self._plan.group_id is not None and self._first_skipped is None:
+                skipped = (each for each in read if each.record.offset not in offsets[each.partition_index])
+                self._first_skipped = next(skipped, None)
             size += sum([record_size(each.record) for each in matching])
             yield
         return chosen
@@ -391,6 +408,20 @@ class Copy:
         source = self._sources[index]
         unread = self._wanted_offsets(index).within(source["next_offset"], source["end_offset"])
         return unread.without(self._sent_later[index])
+
+    @property
+    def rest_skips_offsets(self) -> bool:
+        """Whether the remaining offsets leave out some that the group has not committed, such as those sent later."""
+        if self._plan.group_id is None:
+            return False
+        # Before the first commit, only the start of the log is sure to be where the next copy begins too.
+        positions = self._committed or (self._starts if self._plan.start.kind == "earliest" else {})
+        rests = {index: self._remaining(index).ranges for index in self._sources}
+        return any(
+            len(ranges) > 1 or ranges[0].start != positions.get((self._plan.source, index))
+            for index, ranges in rests.items()
+            if ranges
+        )
 
     def result(self) -> CopyResult:
         unconfirmed = defaultdict(list)

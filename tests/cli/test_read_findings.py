@@ -1,11 +1,14 @@
 """`consume` and `copy` give a complete and right result, or fail. A copy fails before it sends its first record."""
 
 import json
+import shlex
 
 import pytest
 
 from compat.features.commands.in_process import klamm
 from klamm.client.blocking import Client
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.record_tools import copying
 from klamm.testing import Cluster
 from tests.cli.stuck_transactions import short_transaction_waits
@@ -210,3 +213,44 @@ def test_poison_records_do_not_block_a_group(topic, target, command):
         assert klamm(*words, "--filter", "value.reason=timeout").status == 0
     klamm("produce", topic, stdin="not json")
     assert refusal(*words, "--filter", "value.raeson=timeout") == ["filter"]
+
+
+@pytest.mark.parametrize("offsets", ["0:2-3", "0:0,2-3", "0:99"])
+def test_a_group_does_not_commit_what_the_source_offsets_leave_out(topic, target, offsets):
+    klamm("produce", topic, stdin="a\nb\nc\nd\n")
+    command = ["copy", topic, target, "--group", topic]
+    assert (refusal(*command, "--source-offsets", offsets), values(target)) == (["incomplete"], [])
+    assert klamm(*command, "--source-offsets", "0:0,3", "-n", "1").status == 0
+    assert klamm(*command, "--source-offsets", "0:2", "--allow", "incomplete").status == 0
+    assert (klamm(*command).status, values(target)) == (0, list("acd"))
+
+
+def test_source_offsets_may_leave_out_a_transaction_marker(cluster, topic, target):
+    cluster.end_transaction(cluster.produce(topic, "a", transaction="open")["transactional_id"], commit=True)
+    cluster.produce(topic, "b")
+    assert klamm("copy", topic, target, "--group", topic, "--source-offsets", "0:0,2").status == 0
+    assert values(target) == list("ab")
+
+
+@pytest.mark.parametrize("failure", ["first record", "one partition", "commit"])
+def test_a_copy_with_a_group_is_resumed_by_the_printed_line(cluster, topic, failure, monkeypatch):
+    monkeypatch.setattr(copying, "_CHUNK_RECORDS", 6)
+    cluster.create_topic(target := f"{topic}-copy", 2)
+    klamm("produce", topic, "-K", ":", stdin="".join(f"{number}:{number}\n" for number in range(10)))
+    commit, calls = copying.commit_offsets, []
+
+    def fail_second_commit(*arguments):
+        calls.append(arguments)
+        if len(calls) == 2:
+            raise KafkaError(errors.UNKNOWN_MEMBER_ID)
+        return commit(*arguments)
+
+    if failure == "commit":
+        monkeypatch.setattr(copying, "commit_offsets", fail_second_commit)
+    for index in {"first record": [0, 1], "one partition": [0], "commit": []}[failure]:
+        cluster.fault("error", api="Produce", topic=target, partition=index, error="INVALID_RECORD", times=1)
+    command = ["copy", topic, target, "--group", topic]
+    rest = klamm(*command).out.partition("repeat the command with ")[2]
+    assert rest and ("--allow" in rest) == (failure != "first record")
+    assert [klamm(*command, *shlex.split(rest)).status, klamm(*command).status] == [0, 0]
+    assert sorted(map(int, values(target))) == list(range(10))

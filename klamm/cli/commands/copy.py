@@ -30,6 +30,7 @@ from klamm.cli.record_streams import StopSignals
 from klamm.client.blocking import Client
 from klamm.client.key_placement import AUTO, PARTITIONERS
 from klamm.client.offsets import Position
+from klamm.findings import Kind
 from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import ProtocolError
 from klamm.record_tools.copying import KINDS, Copy, CopyPlan, CopyResult
@@ -143,7 +144,7 @@ def _copy(client: Client, args: argparse.Namespace) -> int:
     else:
         if args.dry_run:
             _print_examples(copy, selection.decoders)
-        _print_result(plan, result)
+        _print_result(plan, result, skips_offsets=copy.rest_skips_offsets)
     if copy.error:
         return report(copy.error, status or 1)
     args.allow.enforce(findings)  # a dry run shows its records, and then fails as the copy would
@@ -178,7 +179,7 @@ def _print_examples(copy: Copy, decoders: Decoders) -> None:
     print_table(rows)
 
 
-def _print_result(plan: CopyPlan, result: CopyResult) -> None:
+def _print_result(plan: CopyPlan, result: CopyResult, *, skips_offsets: bool) -> None:
     verb = "would be sent" if result["dry_run"] else "sent"
     print(f"{plan.target}: {counted(result['records'], 'record')} {verb}, with the partitioner {result['partitioner']}")
     if result["error"] is None or result["dry_run"]:
@@ -187,7 +188,10 @@ def _print_result(plan: CopyPlan, result: CopyResult) -> None:
         offsets = result["unconfirmed_offsets"]
         print(f"{result['unconfirmed']} more may have been stored without a confirmation: source offsets {offsets}")
     if result["remaining_offsets"] and result["records"] != plan.limit:
-        print(f"to go on, repeat the command with {join_command(_options_for_rest(plan, result))}")
+        options = _options_for_rest(plan, result)
+        if skips_offsets:  # these are dealt with, so the group may commit them
+            options += ["--allow", str(Kind.INCOMPLETE)]
+        print(f"to go on, repeat the command with {join_command(options)}")
 
 
 def _options_for_rest(plan: CopyPlan, result: CopyResult) -> list[str]:
