@@ -113,6 +113,12 @@ def _wants_json(request: Request) -> bool:
 
 
 def _respond(operation: Operation, call: RestCall, content_type: str) -> Work[Response]:
+    """Run an operation. An error gets the warnings too, because they can explain why something was not found."""
+    response = yield from _run(operation, call, content_type)
+    return response._replace(headers=[*response.headers, *call.warning_headers()])
+
+
+def _run(operation: Operation, call: RestCall, content_type: str) -> Work[Response]:
     try:
         result = yield from operation(call)
     except RestError as error:

@@ -32,6 +32,9 @@ R = TypeVar("R")
 
 _CREATION_ATTEMPTS: Final = 3
 _LOGGED_CHARACTERS: Final = 200
+_WARNINGS_MAX: Final = 10
+_WARNING_CHARACTERS: Final = 1000
+"""These two limits keep a response within what HTTP clients accept as headers."""
 
 
 class RestCall:
@@ -40,7 +43,8 @@ class RestCall:
     def __init__(self, request: Request, path: dict[str, str], cluster: ClusterClient, schemas: Schemas) -> None:
         self.request, self.path, self.cluster, self.schemas = request, path, cluster, schemas.fresh()
         self.parameters = request.parameters()
-        self._has_warned = False
+        self._warnings: list[str] = []
+        self._has_logged = False
 
     @property
     def base_url(self) -> str:
@@ -101,9 +105,17 @@ class RestCall:
         return self.schemas.aside(work, len(self.request.body))
 
     def warn(self, text: str) -> None:
-        """Log a warning about the request, unless it has one already."""
-        if not self._has_warned:
-            self._has_warned = True
+        """Add a `Warning` header to the response, for example because its list is incomplete."""
+        if len(self._warnings) < _WARNINGS_MAX and text not in self._warnings:
+            self._warnings.append(text)
+
+    def warning_headers(self) -> list[tuple[str, str]]:
+        return [("Warning", f"299 klamm {json.dumps(text[:_WARNING_CHARACTERS])}") for text in self._warnings]
+
+    def log_once(self, text: str) -> None:
+        """Log the first warning that comes too late for the headers."""
+        if not self._has_logged:
+            self._has_logged = True
             log.warning("%s %r: %s", self.request.method, self.request.path[:_LOGGED_CHARACTERS], text)
 
     def number(self, name: str) -> int:

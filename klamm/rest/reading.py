@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import logging
 import re
 from contextlib import suppress
@@ -56,22 +55,23 @@ def respond(steps: Scope, call: RestCall) -> Work[Response]:
     partitions = [(topic.name, index) for index in query.partitions]
     now_ms = call.cluster.broker.kafka_clock.time_ms()
     positions, warnings = yield from call.cluster.run(locate_in_log(partitions, query.start, now_ms))
+    for text in warnings:
+        call.warn(text)
     ends = None
     if not query.follows:
         ends, hidden = yield from call.cluster.run(find_stable_ends(partitions))
         if hidden:
-            warnings.append(hidden)
+            call.warn(hidden)
     reader = Reader(positions, ends, is_committed=True, warns_of_resets=True)
 
     def begin(body: StreamedBody) -> None:
         steps.begin(_stream(call, query, reader, body))
 
-    headers = [("Warning", f"299 klamm {json.dumps(text)}") for text in warnings]
-    return Response(200, content_type=MEDIA_TYPE, headers=headers, stream=begin)
+    return Response(200, content_type=MEDIA_TYPE, stream=begin)
 
 
 def _stream(call: RestCall, query: ReadQuery, reader: Reader, body: StreamedBody) -> Work[None]:
-    cluster = (call.cluster.with_own_connections() if query.follows else call.cluster).warning_to(call.warn)
+    cluster = (call.cluster.with_own_connections() if query.follows else call.cluster).warning_to(call.log_once)
     clock, left = cluster.broker.clock, query.limit
     deadline_ms = clock.monotonic_ms() + (inf if query.timeout_ms is None else query.timeout_ms)
     body.error_text = lambda reason: f"{write_exact({'error': reason})}\n"

@@ -13,6 +13,7 @@ from klamm.client import groups
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.testing import Cluster
+from tests.rest.test_warnings import warning_of
 from tests.untidy_topics import read_topic
 
 
@@ -133,7 +134,7 @@ def test_damage_in_the_metadata_log_stops_the_node_as_verify_predicts(tmp_path):
         assert [record.value for record in cluster.records("kept")] == [b"x"]
 
 
-def test_a_lag_of_the_rest_api_names_an_unreadable_offset(caplog, monkeypatch):
+def test_a_lag_of_the_rest_api_names_an_unreadable_offset(monkeypatch):
     read_offsets = groups._read_offsets
 
     def with_a_failure(group_id, group_type):
@@ -142,10 +143,9 @@ def test_a_lag_of_the_rest_api_names_an_unreadable_offset(caplog, monkeypatch):
         offsets.failures["t", 1] = KafkaError(errors.UNSTABLE_OFFSET_COMMIT)
         return offsets
 
-    caplog.set_level("WARNING", "klamm")
     with Cluster(rest=True, topics={"t": 2}, process=False) as cluster:
         cluster.seek("g", "t", to=0)
         monkeypatch.setattr(groups, "_read_offsets", with_a_failure)
         cluster_id = json.loads(rest(cluster, "/v3/clusters"))["data"][0]["cluster_id"]
-        rest(cluster, f"/v3/clusters/{cluster_id}/consumer-groups/g/lags")
-        assert "the offsets of group g in t-1 cannot be read" in caplog.text
+        warning = warning_of(f"{cluster.rest_url}/v3/clusters/{cluster_id}/consumer-groups/g/lags")
+        assert "the offsets of group g in t-1 cannot be read" in warning
