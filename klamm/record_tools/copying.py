@@ -148,7 +148,7 @@ class Copy:
         self._partitioner = plan.partitioner
         if plan.partitioner == AUTO:
             of_source = None
-            if len(placement.fitting) != 1:
+            if len(placement.fitting) != 1 or not placement.fits_beyond_chance:
                 of_source = yield from self._run(unobserved(find_placement(plan.source)))
             self._partitioner = learn_partitioner(placement, of_source)
         write = WritePlan(plan.target, placement.partition_count, self._partitioner)

@@ -328,6 +328,13 @@ def test_one_key_does_not_change_the_partitioner_of_others(cluster, partitioner)
     assert partitions_of_keys(cluster, "keyed") == placed_by("java", range(8), 4) | {(stray.decode(), index)}
 
 
+def test_one_key_does_not_change_the_partitioner_of_a_copy(cluster):
+    warnings_of(f"produce keyed -k {(stray := key_only_of('librdkafka').decode())} -p 0", "x")
+    warnings_of("produce letters -K :", keyed(range(8)))
+    warnings_of("copy letters keyed")
+    assert partitions_of_keys(cluster, "keyed") == placed_by("java", range(8), 4) | {(stray, 0)}
+
+
 def key_only_of(partitioner):
     """Return a key that only this partitioner puts into partition 0 of 4, which also looks like a grown topic."""
     keys = (b"key-%d" % number for number in range(1000))
