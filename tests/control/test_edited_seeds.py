@@ -5,9 +5,10 @@ import json
 import pytest
 
 from klamm.client import configs, topics
+from klamm.client.producing import NewRecord
 from klamm.control.errors import ControlError
-from klamm.control.seed import NewGroup, NewTopic
-from klamm.control.topic_data import seeding
+from klamm.control.seed import NewGroup, NewTopic, Seed
+from klamm.control.topic_data import seed_startup, seeding
 from klamm.control.topic_data.seed_notes import NOTES_FILE, SeedNotes
 from klamm.findings import Kind
 from klamm.launch.initial_topics import initial_seed
@@ -97,11 +98,23 @@ def test_other_records_stop_a_new_seeding(start, tmp_path, edited):
         assert values(cluster) == [each["value"] for each in edited["topics"][0]["records"]]
 
 
-@pytest.mark.parametrize("fields", [{"config": {"x": 1}}, {"records": [{"value": "b", "partition": 5}]}])
-def test_an_invalid_edit_deletes_nothing(start, fields):
+@pytest.mark.parametrize(
+    "edited",
+    [
+        seed("b", config={"x": 1}),
+        seed(records=[{"value": "b", "partition": 5}]),
+        seed(records=[{"value": "b"}], config=COMPACT),
+        seed("b" * 2000, config={"max.message.bytes": 1000}),
+        seed("b" * 1_100_000),
+        seed(records=[{"value": "b", "timestamp": 10**13}], config={"message.timestamp.after.max.ms": 1000}),
+        seed("b") | {"groups": [{"name": "g", "config": {"share.auto.offset.reset": "x"}}]},
+        {"topics": [*seed("b")["topics"], {"name": "new", "config": {"x": 1}}]},
+    ],
+)
+def test_an_invalid_edit_deletes_nothing(start, edited):
     with start(seed("a")):
         pass
-    with pytest.raises(ClusterError), start(seed("b", **fields)):
+    with pytest.raises(ClusterError), start(edited):
         pass
     with start() as cluster:
         assert values(cluster) == ["a"]
@@ -125,8 +138,8 @@ def test_a_directory_without_notes_keeps_its_data(start, tmp_path, own):
 def test_an_interrupted_seeding_is_finished(start, monkeypatch, written):
     real_produce = seeding._produce
 
-    def produce(context, name, records):
-        yield from real_produce(context, name, records[:written])
+    def produce(context, name, records, needs_hashes):
+        yield from real_produce(context, name, records[:written], needs_hashes)
         raise ControlError(400, "killed")
 
     async def save(*_):
@@ -199,3 +212,138 @@ def test_objects_are_encoded_with_the_subject_of_their_topic():
         assert (cluster.records("t")[3].key, cluster.records("t2")[0].value) == (b'{"id":1}', plain)
     with pytest.raises(ClusterError, match="t-value"), Cluster(registry=True, seed=seed([1]) | {"schemas": SCHEMAS}):
         pass
+
+
+def before(monkeypatch, step, interfere):
+    """Run `interfere(call)` once before a startup step, as another broker or a client would."""
+    real = getattr(seed_startup, step)
+
+    async def delayed(call, *arguments):
+        monkeypatch.setattr(seed_startup, step, real)
+        await interfere(call)
+        return await real(call, *arguments)
+
+    monkeypatch.setattr(seed_startup, step, delayed)
+
+
+async def write(call, *texts):
+    await call.run_on_any_broker(seeding._produce, "t", [NewRecord(0, b"k", each.encode()) for each in texts], False)
+
+
+@pytest.mark.parametrize("allow", [[], ["reseeding"]])
+def test_a_topic_that_another_broker_has_replaced_stays(start, monkeypatch, allow):
+    async def replace(call):
+        await call.run_on_any_broker(lambda context: context.run(topics.delete_topics(["t"])))
+        await call.wait_for_metadata()
+        await seeding.create_seed(Seed([NewTopic("t", 1, 1, {})]), call)
+        await write(call, "b", "own")
+
+    with start(seed("a")):
+        pass
+    before(monkeypatch, "_delete_replaced", replace)
+    with start(seed("b"), allow=allow) as cluster:
+        assert values(cluster) == ["b", "own"]
+
+
+def test_a_record_that_arrives_after_the_decision_stays(start, tmp_path, monkeypatch):
+    with start(seed("a")):
+        pass
+    before(monkeypatch, "_delete_replaced", lambda call: write(call, "own"))
+    refused(Kind.RESEEDING, data_dir=tmp_path, seed=seed("b"))
+    with start() as cluster:
+        assert values(cluster) == ["a", "own"]
+
+
+def test_a_record_at_a_lost_offset_is_not_the_seeds(start, tmp_path):
+    with start(seed("a")):
+        pass
+    next(tmp_path.rglob("t-0/*.log")).write_bytes(b"")
+    with start() as cluster:
+        cluster.produce("t", "own")
+        assert [each.offset for each in cluster.records("t")] == [0]
+    refused(Kind.RESEEDING, data_dir=tmp_path, seed=seed("b"))
+
+
+def test_records_that_another_broker_has_written_are_noted(start, monkeypatch):
+    before(monkeypatch, "_change_groups", lambda call: write(call, "a"))
+    for value in "ab":
+        with start(seed(value)) as cluster:
+            assert values(cluster) == [value]
+
+
+def test_edited_settings_do_not_let_old_records_expire(start, tmp_path):
+    old = [{"key": "k", "value": "a", "timestamp": 1000}]
+    with start(seed(records=old, config=COMPACT)):
+        pass
+    refused(Kind.RETENTION, data_dir=tmp_path, seed=seed(records=old, config={"retention.ms": 60_000}))
+    with start(seed(records=old)) as cluster:
+        assert shape(cluster) == (1, {"retention.ms": "-1"})
+
+
+@pytest.mark.parametrize("damage", [{"ends": None}, {"hashes": [1]}, {"config": None}])
+def test_damaged_notes_count_as_missing(start, tmp_path, damage):
+    with start(seed("a")):
+        pass
+    next(tmp_path.rglob(NOTES_FILE)).write_text(json.dumps({"serial": 9, "topics": {"t": damage}, "groups": {}}))
+    with start(seed("b")) as cluster:
+        assert values(cluster) == ["a"]
+
+
+def test_fewer_partitions_keep_the_declared_settings(start):
+    with start(seed(partitions=3, config=COMPACT)):
+        pass
+    with start(topics=["t:2"]) as cluster:
+        assert shape(cluster) == (2, COMPACT)
+
+
+def test_fewer_partitions_need_a_seed_that_writes_the_records_again(start, tmp_path):
+    with start(seed("a", partitions=3)):
+        pass
+    refused(Kind.RESEEDING, data_dir=tmp_path, topics=["t:2"])
+    with start(seed("a", partitions=2)) as cluster:
+        assert (values(cluster), shape(cluster)) == (["a"], (2, {}))
+
+
+def test_a_seed_can_gain_the_records_of_its_topic_and_lose_them(start):
+    with start(seed("a")) as cluster:
+        cluster.produce("t", "own", key="k")
+        cluster.seek("g", "t", to=1)
+    with start(seed("a", "own")) as cluster:
+        assert (values(cluster), cluster.offsets("g")["partitions"][0]["offset"]) == (["a", "own"], 1)
+    with start(seed("a")) as cluster:
+        assert values(cluster) == ["a"]
+
+
+def test_a_schema_of_a_refused_startup_is_explained(start):
+    wrong = [{"subject": "t-value", "schema": PAYMENT | {"fields": [{"name": "cent", "type": "long"}]}}]
+    for schemas, message in (wrong, "record 1"), (SCHEMAS, "delete the subject"):
+        with (
+            pytest.raises(ClusterError, match=message),
+            start(seed({"cents": 1}) | {"schemas": schemas}, registry=True),
+        ):
+            pass
+
+
+def test_a_new_subject_encodes_the_objects(start):
+    with start(seed({"cents": 1}), registry=True):
+        pass
+    with start(seed({"cents": 1}) | {"schemas": SCHEMAS}, registry=True) as cluster:
+        assert values(cluster) == ["\0\0\0\0\1\2"]
+
+
+def test_plain_objects_without_notes_are_recognized(start, tmp_path):
+    with start(seed('{"cents":1}') | {"schemas": SCHEMAS}, registry=True):
+        pass
+    next(tmp_path.rglob(NOTES_FILE)).unlink()
+    for cents, stored in (1, '{"cents":1}'), (1, '{"cents":1}'), (2, "\0\0\0\0\1\4"):
+        with start(seed({"cents": cents}) | {"schemas": SCHEMAS}, registry=True) as cluster:
+            assert values(cluster) == [stored]
+
+
+def test_a_topic_id_that_the_controller_lacks_causes_a_new_decision(start, monkeypatch):
+    with start(seed("a")):
+        pass
+    real, stale = seed_startup.uuid_bytes, [b"x" * 16]
+    monkeypatch.setattr(seed_startup, "uuid_bytes", lambda text: stale.pop() if stale else real(text))
+    with start(seed("b")) as cluster:
+        assert (values(cluster), stale) == (["b"], [])

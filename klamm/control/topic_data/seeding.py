@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 from functools import partial
+from typing import Final
 
 from klamm.client import offsets, topics
 from klamm.client.producing import NewRecord, Producer
@@ -14,13 +15,15 @@ from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
 from klamm.control.node_context import NodeContext
 from klamm.control.seed import UNUSED_TOPIC, NewTopic, Seed
 from klamm.control.topic_data.producing import NotedWrites, Rows, encode_rows, keep_writes, note_writes
-from klamm.control.topic_data.seed_notes import UNFINISHED, SeedNotes, digest_of
+from klamm.control.topic_data.seed_notes import UNFINISHED, SeedNotes, digest_of, hash_of, join_hashes
 from klamm.control.topic_data.topics import DeletedTopics, create, may_grow, request_creation
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.steps import Work
 
 log = logging.getLogger(__name__)
+
+_HASHES_PER_STEP: Final = 500
 
 
 async def create_seed(seed: Seed, call: ControlCall, *, keeps_settings: bool = True) -> None:
@@ -58,24 +61,28 @@ async def encode(call: ControlCall, name: str, rows: Rows) -> list[NewRecord]:
     return records
 
 
-async def write_records(call: ControlCall, name: str, rows: Rows, records: Sequence[NewRecord]) -> None:
-    """Write the serialized `rows` unless the topic has ever had a record. Raises ControlError or TimeoutError.
+async def write_records(call: ControlCall, name: str, rows: Rows, records: Sequence[NewRecord]) -> bool:
+    """Write the serialized `rows` unless the topic has ever had a record, and return whether they were written.
 
-    The topic's note says UNFINISHED meanwhile, so that the next startup repeats an interrupted seeding.
+    The topic's note says UNFINISHED meanwhile, so that the next startup repeats an interrupted seeding. Raises
+    ControlError or TimeoutError.
     """
     topic_id, ends = await call.retry(lambda: call.run_on_any_broker(_id_and_ends, name))
     if any(ends):
-        return
+        return False
     check_partitions(name, len(ends), rows, records)
     notes = call.cluster.singleton(SeedNotes)
     await notes.note_records(call, name, UNFINISHED, topic_id, ())
-    writes, ends, refused = await call.retry(lambda: call.run_on_any_broker(_produce, name, records))
+    writes, hashes, refused = await call.retry(
+        partial(call.run_on_any_broker, _produce, name, records, notes.are_stored)
+    )
     keep_writes(call, writes)
     if notes.are_stored:
-        await notes.note_records(call, name, UNFINISHED if refused else digest_of(rows.items), topic_id, ends)
+        await notes.note_records(call, name, UNFINISHED if refused else digest_of(rows.items), topic_id, hashes)
     if refused:
         number, reason = refused
         raise ControlError(BAD_ARGUMENT, f"{rows.place(number, name)} is refused: {reason}")
+    return True
 
 
 def check_partitions(name: str, count: int, rows: Rows, records: Sequence[NewRecord]) -> None:
@@ -125,14 +132,18 @@ def _id_and_ends(context: NodeContext, name: str) -> Work[tuple[str, list[int]]]
 
 
 def _produce(
-    context: NodeContext, name: str, records: Sequence[NewRecord]
-) -> Work[tuple[NotedWrites, list[int], tuple[int, str] | None]]:
-    """Return the writes, each partition's end after them, and the first refused record's number with the reason."""
-    ends, refused = [0] * len((yield from context.run(partitions_of([name])))), None
+    context: NodeContext, name: str, records: Sequence[NewRecord], needs_hashes: bool
+) -> Work[tuple[NotedWrites, list[str], tuple[int, str] | None]]:
+    """Return the writes, each partition's hashes, and the first refused record's number with the reason."""
+    hashes: list[dict[int, str]] = [{} for _ in (yield from context.run(partitions_of([name])))]
+    refused = None
     results = yield from context.run(Producer(name, 0).produce(records, context.clock.time_ms()))
     for number, result in enumerate(results, 1):
         if isinstance(result, KafkaError):
             refused = refused or (number, str(result))
-        else:
-            ends[result.partition] = result.offset + 1
-    return NotedWrites() if refused else note_writes(context, name, records, results), ends, refused
+        elif needs_hashes:
+            hashes[result.partition][result.offset] = hash_of(records[number - 1])
+            if not number % _HASHES_PER_STEP:
+                yield
+    writes = NotedWrites() if refused else note_writes(context, name, records, results)
+    return writes, [join_hashes(each) for each in hashes], refused
