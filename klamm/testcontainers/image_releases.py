@@ -6,7 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from klamm.kproto.earlier_releases import CHANGES
+from klamm.kproto.apis import APIS
+from klamm.kproto.earlier_releases import CHANGES, highest_versions
 from klamm.server.config.version_limits import SETTING
 
 TIMESTAMPS_BEFORE_KAFKA_4: Final = {"log.message.timestamp.after.max.ms": str(2**63 - 1)}
@@ -36,7 +37,8 @@ def release_defaults(image: str, settings: Mapping[str, str]) -> dict[str, str]:
     release = release_of(image)
     if release is None or release > _RELEASES[-1]:
         return {}
-    limits = ["{}.{}".format(*max((each for each in _RELEASES if each <= release), default=_RELEASES[0]))]
+    name = "{}.{}".format(*max((each for each in _RELEASES if each <= release), default=_RELEASES[0]))
+    limits = _with_kraft(name) if (2, 8) <= release < (3, 7) and "zookeeper.connect" not in settings else [name]
     defaults: dict[str, str] = {}
     if release < (4, 0):
         defaults |= TIMESTAMPS_BEFORE_KAFKA_4
@@ -44,3 +46,13 @@ def release_defaults(image: str, settings: Mapping[str, str]) -> dict[str, str]:
             limits += ["ConsumerGroupHeartbeat=none", "ConsumerGroupDescribe=none"]
     defaults[SETTING] = ",".join(limits)
     return {name: value for name, value in defaults.items() if name not in settings}
+
+
+def _with_kraft(release: str) -> list[str]:
+    """Return the limits of a KRaft broker before 3.7. The table has those of a broker with ZooKeeper."""
+    own = highest_versions(release)
+    return ["3.7"] + [
+        f"{APIS[key].name}={own.get(key, 'none')}"
+        for key, version in highest_versions("3.7").items()
+        if own.get(key) != version and APIS[key].name not in ("DescribeQuorum", "UnregisterBroker")
+    ]

@@ -41,13 +41,6 @@ def test_durations_as_seconds():
     assert [seconds(text) for text in ("90", "1m30s", "250ms")] == [90, 90, 0.25]
 
 
-@pytest.mark.parametrize("position", ["4", "@1798900000"])
-def test_a_group_is_not_moved_to_an_unreachable_position(cluster, position):
-    server = ("-b", cluster.bootstrap_servers)
-    assert klamm("groups", "seek", "unmoved", "--to", position, "--topic", "orders", *server).status == 2
-    assert "unmoved" not in klamm("groups", "list", *server).out
-
-
 def test_a_deletion_that_would_delete_nothing_is_refused(cluster):
     server = ("-b", cluster.bootstrap_servers)
     for deleted in ("retention.ms=259200000", "retention.mss"):

@@ -66,10 +66,6 @@ def fill_with_gaps(cluster, topic):
         ("2024-06-15-05:00", 55, ""),
         ("2024-06-15 03:00", 53, ""),
         ("100", 100, ""),
-        ("101", 100, "after the end"),
-        ("20240615", 100, "looks like a time"),
-        (str(MIDNIGHT_MS), 100, "looks like a time"),
-        (f"@{MIDNIGHT_MS // 1000}", 0, "read as milliseconds"),
         ("2204-06-15", 100, "in the future"),
         ("1024-06-15", 0, "before 1970"),
         ("-10", 90, "counts from the end"),
@@ -80,6 +76,12 @@ def test_only_a_doubtful_position_gets_a_warning(cluster, text, offset, warning)
     assert moves_of(done) == {0: offset}
     assert warning in done.err
     assert bool(done.err) == bool(warning)
+
+
+@pytest.mark.parametrize("text", ["101", "20240615", str(MIDNIGHT_MS), f"@{MIDNIGHT_MS // 1000}"])
+def test_a_position_that_cannot_be_meant_moves_no_group(cluster, text):
+    assert klamm("groups", "seek", "unmoved", "--topic", "hours", "--to", text).status == 2
+    assert "unmoved" not in klamm("groups", "list").out
 
 
 def test_a_fraction_of_an_hour_is_refused(cluster):
@@ -219,9 +221,9 @@ def test_the_time_lag_is_the_age_of_the_next_record(cluster):
     assert row["lag_ms"] == pytest.approx(time.time() * 1000 - MIDNIGHT_MS, abs=HOUR_MS / 2)
 
 
-def test_deleting_a_misspelled_setting_gets_a_warning(cluster):
+def test_deleting_a_misspelled_setting_is_refused(cluster):
     done = klamm("topics", "alter-config", "hours", "--delete", "retention.sm")
-    assert done.out == "hours: 1 setting accepted\n"
+    assert (done.status, done.out) == (2, "")
     assert "did you mean retention.ms" in done.err
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from klamm.server.config.version_limits import version_limits
 from klamm.testcontainers.image_releases import release_defaults
 
 
@@ -23,7 +24,17 @@ from klamm.testcontainers.image_releases import release_defaults
     ],
 )
 def test_the_release_of_a_tag(image, release):
-    assert release_defaults(image, {}).get("klamm.api.versions", "").partition(",")[0] == release
+    assert (
+        release_defaults(image, {"zookeeper.connect": "zookeeper:2181"}).get("klamm.api.versions", "").partition(",")[0]
+        == release
+    )
+
+
+@pytest.mark.parametrize(("tag", "fetch"), [("2.8.1", 12), ("3.0.0", 12), ("3.4.1", 13), ("3.6.2", 15)])
+def test_an_early_kraft_broker_also_describes_its_quorum(tag, fetch):
+    limits = version_limits(release_defaults(f"bitnami/kafka:{tag}", {})["klamm.api.versions"].split(","))
+    fetch_key, describe_quorum, consumer_heartbeat = 1, 55, 68
+    assert (limits[fetch_key], limits[describe_quorum], limits[consumer_heartbeat]) == (fetch, 1, -1)
 
 
 def test_the_users_settings_win():
