@@ -158,19 +158,29 @@ def test_a_control(node, name):
 # -- the console --
 
 _CONSOLE = ConsoleApi(MagicMock(), None, None, None, MagicMock())
-_QUERY = urlencode({"name": "t", "topic": "t", "id": "g", "group": "g", "partition": 0, "offset": 1, "offsets": 1})
-_MISSING = urlencode({"name": "none", "topic": "none", "id": "9", "group": "none", "partition": 9, "offset": 9})
+_PARAMETERS = {
+    **{key: {"name": "t"} for key in ["/api/topic", "/api/topic/settings", "/api/topic/schemas", "/api/acls"]},
+    **{key: {"topic": "t"} for key in ["/api/records", "/api/export", "/api/groups"]},
+    "/api/record": {"topic": "t", "partition": 0, "offset": 1},
+    "/api/transactions": {"topic": "t", "partition": 0, "offsets": 1},
+    "/api/group": {"id": "g"},
+    "/api/rebalances": {"group": "g"},
+    "/api/broker/settings": {"id": 1},
+}
 
 
 @pytest.mark.parametrize("path", [*_CONSOLE._reads, "/api/export", "/api/registry/subjects", "/console/"])
 def test_a_console_page(node, path):
+    parameters = _PARAMETERS.get(path, {})
+    query, missing = urlencode(parameters), urlencode(dict.fromkeys(parameters, 9))
+
     def work():
-        query = "id=1" if path == "/api/broker/settings" else _QUERY
         assert node.ask("GET", f"{path}?{query}")[0] == 200
-        node.ask("GET", f"{path}?{_MISSING}")
+        node.ask("GET", f"{path}?{missing}")
+        node.ask("GET", f"{path}?unknown=1")
         node.ask("GET", path)
         if path in _CONSOLE._reads:
-            _poll(node, f"/api/live?watch={quote(f'{path}?{query}')}&watch={quote(f'{path}?{_MISSING}')}")
+            _poll(node, f"/api/live?watch={quote(f'{path}?{query}')}&watch={quote(f'{path}?{missing}')}")
 
     node.join("page")
     node.check(work)

@@ -166,7 +166,7 @@ def test_a_dropped_answer_times_out_in_the_client(proxied: Starting) -> None:
     assert consumed(running, topic, 1) == [b"once"]
 
 
-@pytest.mark.parametrize("side", ["request", "answer"])
+@pytest.mark.parametrize("side", ["request", "response"])
 def test_a_closed_connection(proxied: Starting, side: str) -> None:
     """Before the request reaches the server, or after the response. The record is written once in both cases."""
     topic = new_topic()
