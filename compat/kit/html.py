@@ -8,7 +8,8 @@ from html import escape
 from compat.kit import matrix, text
 from compat.kit.findings.grades import MEANINGS, Grade
 from compat.kit.report import Cause, Cell, CheckRow, Report, UseCell
-from compat.kit.text import by_api, counted, not_passed, share, verdict
+from compat.kit.text import by_api, not_passed, share, verdict
+from klamm.system.humanize import tallied
 
 _STYLE = """
 :root { color-scheme: light dark; --text: #1d2125; --faint: #5d666e; --line: #dde1e5; --page: #fff; --panel: #f5f6f7;
@@ -82,7 +83,7 @@ def _anchor(name: str) -> str:
 
 
 def _head(report: Report) -> Iterator[str]:
-    responses, cases = counted(report["answers"], "response"), counted(report["cases"], "case")
+    responses, cases = tallied(report["answers"], "response"), tallied(report["cases"], "case")
     yield f"<p>{share(report)} of {responses} are equal, in {cases}."
     if report["explained"]:
         yield f" {report['explained']:,} differ for a documented reason."
@@ -93,7 +94,7 @@ def _head(report: Report) -> Iterator[str]:
     if "grades" in report:
         yield '<div class="tiles">'
         for grade, count in report["grades"].items():
-            shown = counted(count, f"{grade} cause")
+            shown = tallied(count, f"{grade} cause")
             yield f'<div class="{grade if count else "works"}"><b>{shown}</b>{MEANINGS[Grade(grade)]}</div>'
         yield "</div>\n"
 
@@ -135,7 +136,7 @@ def _baseline(report: Report) -> Iterator[str]:
     if "baseline" not in report:
         return
     causes, changes = text.causes_by_id(report), report["baseline"]
-    yield f"<p>{len(changes['worse'])} worse, {counted(len(changes['fixed']), 'cause')} fixed.</p>\n"
+    yield f"<p>{len(changes['worse'])} worse, {tallied(len(changes['fixed']), 'cause')} fixed.</p>\n"
     if new := text.new_in_baseline(report):
         yield f"<p>New since the baseline: {escape('; '.join(new))}</p>\n"
     for cause, rows in text.worse_by_cause(report).items():
@@ -244,7 +245,7 @@ def _suites(report: Report) -> Iterator[str]:
 
 
 def _not_compared(report: Report) -> Iterator[str]:
-    allowed = {reason: [counted(count, "response")] for reason, count in report.get("allowed", {}).items()}
+    allowed = {reason: [tallied(count, "response")] for reason, count in report.get("allowed", {}).items()}
     once = {row["summary"]: [row["command"]] for row in report.get("not_repeated", ())}
     live = {"the recorded requests do not suit this server": cases} if (cases := report.get("needs_live_kafka")) else {}
     for title, column, by_reason in (
@@ -275,4 +276,4 @@ def _cases(report: Report) -> Iterator[str]:
         )
     if rows:
         table = _table(("case", "equal", "different", "causes and notes"), rows)
-        yield f"<details><summary>{counted(len(rows), 'case')}</summary>{table}</details>\n"
+        yield f"<details><summary>{tallied(len(rows), 'case')}</summary>{table}</details>\n"

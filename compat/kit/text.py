@@ -26,7 +26,7 @@ from compat.kit.report import (
     VersionRow,
     response_count,
 )
-from klamm.system.humanize import noun_for
+from klamm.system.humanize import tallied
 
 WIDTH = 140
 """The width at which long lines are wrapped."""
@@ -127,17 +127,12 @@ def version_ranges(versions: Mapping[str, Sequence[int]]) -> str:
     return "; ".join(parts)
 
 
-def counted(count: int, noun: str) -> str:
-    """Format a count with thousands separators, such as "12,345 responses"."""
-    return f"{count:,} {noun_for(count, noun)}"
-
-
 def cause_facts(report: Report, cause: Cause) -> list[tuple[str, str]]:
     """Return a cause's details as (label, value) pairs, for both the text report and the HTML report."""
     example, (target, reference) = cause["example"], names(report)
     facts = []
     if "history" in cause:
-        seen = f"{', '.join(cause['cases'])} ({counted(cause['anomalies'], 'time')})"
+        seen = f"{', '.join(cause['cases'])} ({tallied(cause['anomalies'], 'time')})"
         return [("seen in", seen), *(("" if index else "history", line) for index, line in enumerate(cause["history"]))]
     if example["request"]:
         facts.append(
@@ -149,7 +144,7 @@ def cause_facts(report: Report, cause: Cause) -> list[tuple[str, str]]:
     if fields := [part["field"] for part in cause["also"] if not part["field"].endswith("rrorCode")]:
         facts.append(("also differs", ", ".join(dict.fromkeys(fields))))
     if cause["responses"]:
-        seen = f"{counted(cause['responses'], 'response')} in {counted(len(cause['cases']), 'case')}"
+        seen = f"{tallied(cause['responses'], 'response')} in {tallied(len(cause['cases']), 'case')}"
         facts.append(("seen in", f"{seen}: {version_ranges(cause['versions'])}"))
     return facts
 
@@ -185,7 +180,7 @@ def _baseline_lines(report: Report) -> Iterator[str]:
     if "baseline" not in report:
         return
     worse, causes = report["baseline"]["worse"], causes_by_id(report)
-    yield f"Compared with the baseline: {len(worse)} worse, {counted(len(report['baseline']['fixed']), 'cause')} fixed"
+    yield f"Compared with the baseline: {len(worse)} worse, {tallied(len(report['baseline']['fixed']), 'cause')} fixed"
     yield from (f"  new: {line}" for line in new_in_baseline(report))
     for cause, changes in worse_by_cause(report).items():
         if cause in causes:
@@ -207,7 +202,7 @@ def check_result(report: Report, row: CheckRow) -> str:
     many records, transactions and commits it made.
     """
     numbers = {"record": row["records"], "transaction": row["transactions"], "commit": row["commits"]}
-    counts = [counted(number, noun) for noun, number in numbers.items() if number]
+    counts = [tallied(number, noun) for noun, number in numbers.items() if number]
     details = [f"#{number}" for number in cause_numbers(report, row)] or ([row["reason"]] if row["reason"] else counts)
     return f"{row['result']} ({', '.join(details)})" if details else row["result"]
 
@@ -215,7 +210,7 @@ def check_result(report: Report, row: CheckRow) -> str:
 def durability(report: Report) -> str:
     """Return a sentence that says whether durability was tested by restarting the server under load."""
     if count := report["workload"]["restarted_brokers"]:
-        return f"The command of --restart restarted {counted(count, 'broker')} during this load."
+        return f"The command of --restart restarted {tallied(count, 'broker')} during this load."
     why = "the restart did not take place as it should" if report.get("restart") else "that needs --restart COMMAND"
     return f"Durability and leader changes were not tested: {why}."
 
@@ -316,7 +311,7 @@ def client_notes(report: Report) -> Iterator[str]:
         if detail := cell.get("run", {}).get("detail"):
             by_detail.setdefault(detail, []).append(f"{client}, {use}")
     for detail, places in by_detail.items():
-        yield f"{'; '.join(places) if len(places) <= 4 else counted(len(places), 'use')}: {detail}"
+        yield f"{'; '.join(places) if len(places) <= 4 else tallied(len(places), 'use')}: {detail}"
     if (is_accepted := report.get("accepts_old_librdkafka_scram")) is not None:
         result = (
             "can log in with SCRAM, unlike on Kafka 4" if is_accepted else "cannot log in with SCRAM, as on Kafka 4"
@@ -429,8 +424,8 @@ def not_counted(report: Report) -> dict[str, list[str]]:
 
 def _skip_lines(report: Report) -> Iterator[str]:
     sections = (
-        (f"skipped: {counted(report.get('skipped', 0), 'request')}, and the rest of some cases", skips(report)),
-        (f"not counted: {counted(report.get('not_counted', 0), 'response')}", not_counted(report)),
+        (f"skipped: {tallied(report.get('skipped', 0), 'request')}, and the rest of some cases", skips(report)),
+        (f"not counted: {tallied(report.get('not_counted', 0), 'response')}", not_counted(report)),
     )
     for title, by_reason in sections:
         if not by_reason:
@@ -439,14 +434,14 @@ def _skip_lines(report: Report) -> Iterator[str]:
         if any("without the prefix" in reason for reason in by_reason):
             yield "  --disposable also sends the requests that the guard has stopped."
         for reason, parts in sorted(by_reason.items(), key=lambda item: -len(item[1]))[:_REASONS]:
-            cases = ", ".join(parts) if len(parts) <= 2 else counted(len(parts), "case")
+            cases = ", ".join(parts) if len(parts) <= 2 else tallied(len(parts), "case")
             yield from wrap(f"{reason}: {cases}", WIDTH, initial_indent="  ", subsequent_indent="    ")
         if len(by_reason) > _REASONS:
-            yield f"  --html and --json show {counted(len(by_reason) - _REASONS, 'more reason')}."
+            yield f"  --html and --json show {tallied(len(by_reason) - _REASONS, 'more reason')}."
         yield ""
     if live := report.get("needs_live_kafka"):
         yield from wrap(
-            f"A live Kafka would compare more of {counted(len(live), 'case')}; --html and --json list them.", WIDTH
+            f"A live Kafka would compare more of {tallied(len(live), 'case')}; --html and --json list them.", WIDTH
         )
         yield ""
     if rows := report.get("not_repeated"):

@@ -8,7 +8,7 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.record_tools.filter_syntax import ORDERS, has_value_form, is_number, quoted
-from klamm.system.humanize import noun_for
+from klamm.system.humanize import tallied
 from klamm.system.typos import differ_in_one_letter, is_clear_typo, letters_of
 from klamm.tuples import NamedTuple
 
@@ -94,7 +94,7 @@ def _about_absence(facts: TermFacts, stage: Stage) -> str:
     cause = _cause(facts) if is_due or stage is Stage.PAUSED else ""
     if not is_due and not cause:
         return ""
-    effect = f"it was {_truth(facts)} for {_records(facts.absent)}"
+    effect = f"it was {_truth(facts)} for {tallied(facts.absent, 'record')}"
     finding = f"{_source(facts)} never found {_short(term.field)}, so {effect}"
     return f"{finding}. {cause}" if cause else finding
 
@@ -174,7 +174,7 @@ def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterat
         shown = quoted(_short(meant)) if isinstance(meant, str) else repr(meant).lower()
         yield Doubt(
             f"value {term.source}",
-            f"{source} was {_truth(facts)} for all {_records(facts.present)} with {_short(term.field)}, "
+            f"{source} was {_truth(facts)} for all {tallied(facts.present, 'record')} with {_short(term.field)}, "
             f"which has values such as {shown}. It compares exactly, with one value",
             is_evident=is_evident,
         )
@@ -287,11 +287,7 @@ def _truth(facts: TermFacts) -> str:
 
 
 def _share(count: int, facts: TermFacts) -> str:
-    return f"{count:,} of {_records(facts.tested)}"
-
-
-def _records(count: int) -> str:
-    return f"{count:,} {noun_for(count, 'record')}"
+    return f"{count:,} of {tallied(facts.tested, 'record')}"
 
 
 def _short(text: str) -> str:

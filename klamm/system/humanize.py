@@ -10,6 +10,11 @@ def counted(count: int, noun: str) -> str:
     return f"{count} {noun_for(count, noun)}"
 
 
+def tallied(count: int, noun: str) -> str:
+    """Format a count like `counted`, but with thousands separators, such as "12,345 records"."""
+    return f"{count:,} {noun_for(count, noun)}"
+
+
 def noun_for(count: int, noun: str) -> str:
     """Return the noun in the singular if `count` is 1, and otherwise in the plural."""
     return noun if count == 1 else f"{noun}s"
