@@ -92,7 +92,8 @@ class _State:
     """
 
     def __init__(self) -> None:
-        self.held: set[Reply[None]] = set()
+        self.held: dict[Reply[None], None] = {}
+        """The waiting requests, which go on in the order of their arrival."""
         self.near_misses: dict[str, None] = {}
         self.others: dict[str, None] = {}
         self.followers: set[int] = set()
@@ -343,10 +344,10 @@ class BrokerFaults:
         if (state := self._states.get(rule)) is None:
             return
         held = Reply[None]()
-        state.held.add(held)
+        state.held[held] = None
         timer = None if delay_ms is None else self.broker.clock.call_later(delay_ms, partial(held.resolve, None))
         yield held
-        state.held.discard(held)
+        del state.held[held]
         if timer is not None:
             timer.cancel()
 

@@ -156,3 +156,12 @@ async def test_clients_are_held_until_their_release(served, monkeypatch):
     assert end(served) == 0 and not any(each.done() for each in waiting)
     release()
     assert (await asyncio.gather(*waiting), end(served), broker.policies.faults) == ([errors.NONE] * 3, 3, None)
+
+
+async def test_held_requests_go_on_in_the_order_of_their_arrival(served):
+    rule, waiting = with_rule(served, "api=Produce,do=hold,side=request"), []
+    for _ in range(12):
+        waiting.append(asyncio.ensure_future(by_rest(served)))
+        await eventually(lambda: rule.applied == len(waiting))
+    set_rules(served.node.broker, [])
+    assert [each["offset"] for each in await asyncio.gather(*waiting)] == list(range(12))
