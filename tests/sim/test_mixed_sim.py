@@ -17,7 +17,7 @@ from tests.sim.mixed.world import OPERATIONS
 
 pytestmark = pytest.mark.posix("a path in memory would get a drive")
 
-VARIED_SEEDS = (1, 3, 7, 8, 17, 19, 22, 23, 27, 31, 38, 42, 48, 52, 53, 59, 63, 64, 71)
+VARIED_SEEDS = (0, 1, 3, 7, 8, 17, 19, 22, 23, 27, 31, 38, 42, 48, 52, 53, 59, 63, 64, 71)
 """These were chosen from the first 80 seeds to cover their layouts, settings, faults and successful operations.
 
 Seed 22 finds a follower that deletes share state before it has synced the snapshots.

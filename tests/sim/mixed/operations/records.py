@@ -252,8 +252,21 @@ async def search_by_time(worker, partition):
             is_better = found.offset >= 0 and sent.timestamp > found.timestamp
         else:
             is_better = sent.timestamp >= wanted and not 0 <= found.offset <= offset
-        if is_better and log.must_exist(offset):
+        if is_better and log.must_exist(offset) and not (found.offset < 0 and _may_end_search(log, wanted, offset)):
             log.fail(f"the search for time {wanted} returns offset {found.offset} instead of {offset}")
+
+
+def _may_end_search(log, wanted, offset):
+    """Return whether a removed record before `offset` may have a timestamp of at least `wanted`.
+
+    Kafka searches only the first segment that has had such a record, and finds nothing if that is gone.
+    """
+    for sent in log.model.sent.values():
+        if (sent.topic, sent.index) == log.partition[:2] and sent.timestamp >= wanted:
+            is_placed = log.records.get(sent.offset) is sent
+            if not is_placed or (sent.offset < offset and not log.must_exist(sent.offset)):
+                return True
+    return False
 
 
 @operation("OffsetForLeaderEpoch", on=partitions, is_read=True)
