@@ -151,7 +151,16 @@ class Producer:
         self._any_partition = first_partition
         self._transaction = transaction
         self._producer_id, self._epoch = (-1, -1) if transaction is None else transaction[1:3]
+        self._owns_id = transaction is None
+        """Whether it may replace its producer id after an error."""
         self._sequences: dict[TopicPartition, int] = {}
+
+    def share_id(self, producer_id: int) -> None:
+        """Use the id of other producers that write the same batches, so that brokers store each batch only once.
+
+        A producer that falls more than five batches behind gets OUT_OF_ORDER_SEQUENCE_NUMBER.
+        """
+        self._producer_id, self._epoch, self._owns_id = producer_id, 0, False
 
     def make_idempotent(self) -> Operation[None]:
         """Get a producer id, so that brokers drop duplicates and a batch without a response can be retried.
@@ -226,7 +235,7 @@ class Producer:
             for partition, row in (yield from self._append(batches)).items():
                 needs_new_id |= self._settle(partition, batches[partition], row, queues[partition], results)
                 yield
-            if needs_new_id and self._producer_id >= 0 and self._transaction is None:
+            if needs_new_id and self._producer_id >= 0 and self._owns_id:
                 yield from self.make_idempotent()
             queues = {partition: queue for partition, queue in queues.items() if queue}
         return results
@@ -249,7 +258,7 @@ class Producer:
             return False
         if row.code in _TOO_LARGE and len(batch.records) > 1:  # smaller batches may be accepted
             queue.extendleft(reversed(batch.halves()))
-        elif row.code in _FORGOTTEN and partition in self._sequences and self._transaction is None:
+        elif row.code in _FORGOTTEN and partition in self._sequences and self._owns_id:
             queue.appendleft(batch)
         else:
             numbers = batch.numbers

@@ -1,9 +1,11 @@
 """Tests what a seed changes in a data directory that was seeded before, and which findings stop a startup."""
 
 import json
+from urllib.request import urlopen
 
 import pytest
 
+from compat.harness.waiting import wait_until
 from klamm.client import configs, topics
 from klamm.client.producing import NewRecord
 from klamm.control.errors import ControlError
@@ -138,8 +140,8 @@ def test_a_directory_without_notes_keeps_its_data(start, tmp_path, own):
 def test_an_interrupted_seeding_is_finished(start, monkeypatch, written):
     real_produce = seeding._produce
 
-    def produce(context, name, records, needs_hashes):
-        yield from real_produce(context, name, records[:written], needs_hashes)
+    def produce(context, name, records, *options):
+        yield from real_produce(context, name, records[:written], *options)
         raise ControlError(400, "killed")
 
     async def save(*_):
@@ -314,14 +316,49 @@ def test_a_seed_can_gain_the_records_of_its_topic_and_lose_them(start):
         assert values(cluster) == ["a"]
 
 
-def test_a_schema_of_a_refused_startup_is_explained(start):
+def test_a_refused_startup_leaves_no_schema(start):
     wrong = [{"subject": "t-value", "schema": PAYMENT | {"fields": [{"name": "cent", "type": "long"}]}}]
-    for schemas, message in (wrong, "record 1"), (SCHEMAS, "delete the subject"):
-        with (
-            pytest.raises(ClusterError, match=message),
-            start(seed({"cents": 1}) | {"schemas": schemas}, registry=True),
-        ):
-            pass
+    kept = [{"subject": "kept", "schema": '"long"'}]
+    with start({"schemas": kept}, registry=True):
+        pass
+    refused_seed = seed({"cents": 1}) | {"schemas": kept + wrong}
+    with pytest.raises(ClusterError, match="record 1"), start(refused_seed, registry=True):
+        pass
+    with start(seed({"cents": 1}) | {"schemas": SCHEMAS}, registry=True) as cluster:
+        with urlopen(f"{cluster.registry_url}/schemas?deleted=true") as response:
+            stored = [(each["subject"], each["version"]) for each in json.load(response)]
+        assert stored == [("kept", 1), ("t-value", 1)]
+
+
+@pytest.mark.parametrize("count", [3, 4000])
+def test_brokers_that_seed_at_the_same_time_write_each_record_once(start, monkeypatch, count):
+    texts = [str(number) for number in range(count)]
+    note_records = SeedNotes.note_records
+
+    async def after_a_rival(notes, call, *arguments):  # the topic has just been found empty
+        monkeypatch.setattr(SeedNotes, "note_records", note_records)
+        records = [NewRecord(None, b"k", each.encode()) for each in texts]
+        await call.run_on_any_broker(seeding._produce, "t", records, False, True)
+        await note_records(notes, call, *arguments)
+
+    monkeypatch.setattr(SeedNotes, "note_records", after_a_rival)
+    for _ in range(2):
+        with start(seed(*texts)) as cluster:
+            assert values(cluster) == texts
+
+
+def test_an_edited_replication_factor_is_applied(start):
+    for factor in 1, 3, 2:
+        with start(seed("a", partitions=3, replication_factor=factor), brokers=3) as cluster:
+
+            def counts():
+                (topic,) = run(cluster, topics.list_topics(["t"]))
+                return {(len(each.replicas), len(each.isr)) for each in topic.partitions}
+
+            wait_until(lambda: counts() == {(factor, factor)})  # noqa: B023
+            assert values(cluster) == ["a"]
+    with pytest.raises(ClusterError, match="replication factor"), start(seed("a", replication_factor=4), brokers=3):
+        pass
 
 
 def test_a_new_subject_encodes_the_objects(start):

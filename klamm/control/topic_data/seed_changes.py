@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from itertools import chain, repeat
 from typing import Final, Literal
 
+from klamm.client.topics import Partition
 from klamm.control.seed import NewTopic
 from klamm.control.topic_data.seed_notes import TopicNote, ends_of
 from klamm.findings import Finding, Kind
@@ -65,13 +66,14 @@ class Existing(NamedTuple):
 class Change(NamedTuple):
     """What to do with a topic, and its note afterwards. "fill" writes the records into the existing topic.
 
-    `settings` and `partitions` are changed in place. None deletes a setting, and 0 adds no partitions.
+    `settings` and the two counts are changed in place. None deletes a setting, and 0 keeps a count.
     """
 
     action: Literal["create", "replace", "fill", "keep"]
     note: TopicNote
     settings: Mapping[str, str | None] = {}
     partitions: int = 0
+    replication_factor: int = 0
     findings: Sequence[Finding] = ()
     warning: str = ""
 
@@ -158,11 +160,17 @@ def decide(declared: Declared, note: TopicNote | None, existing: Existing | None
     if digest is not None and not fills:
         hashes = existing.match.hashes if existing.match.is_complete or not note.hashes else note.hashes
         kept = kept._replace(digest=digest, topic_id=existing.topic_id, hashes=hashes)
-    warning = ""
-    if topic.replication_factor not in (-1, note.replication_factor, existing.replication_factor):
-        warning = f"topic {topic.name} keeps its replication factor of {existing.replication_factor}: reassign it"
+    has_new_factor = topic.replication_factor not in (-1, note.replication_factor, existing.replication_factor)
+    factor = topic.replication_factor if has_new_factor else 0
     added = topic.partitions if is_recounted and topic.partitions > existing.partitions else 0
-    return Change("fill" if fills else "keep", kept, changed_settings(note.config, config), added, warning=warning)
+    return Change("fill" if fills else "keep", kept, changed_settings(note.config, config), added, factor)
+
+
+def with_replicas(partition: Partition, count: int, brokers: Sequence[int]) -> list[int]:
+    """Choose a partition's replicas. Those in sync stay first, and new ones are spread over the brokers."""
+    start = partition.index % len(brokers)
+    in_sync = [each for each in partition.replicas if each in partition.isr]
+    return list(dict.fromkeys([*in_sync, *partition.replicas, *brokers[start:], *brokers[:start]]))[:count]
 
 
 def _reseeding(topic: NewTopic, reason: str, loss: str) -> Finding:

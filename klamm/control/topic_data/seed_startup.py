@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.client import configs, offsets, topics
-from klamm.client.operation import TIMEOUT_MS, check
+from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Send, check
 from klamm.client.producing import NewRecord
 from klamm.client.routing import partitions_of, send_to_controller
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError
@@ -31,13 +31,15 @@ from klamm.control.topic_data.seed_changes import (
     keeping_old_records,
     needs_match,
     needs_ranges,
+    with_replicas,
 )
 from klamm.control.topic_data.seed_notes import SeedNotes, digest_of, ends_of
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
-from klamm.findings import Allowed, Finding, Kind
+from klamm.findings import Allowed, Finding, Kind, Refusal
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
+from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.uuids import uuid_bytes
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.schemas.record_json import from_object
@@ -48,6 +50,7 @@ if TYPE_CHECKING:
     from klamm.client.operation import Operation
     from klamm.control.call import ControlCall
     from klamm.control.node_context import NodeContext
+    from klamm.control.topic_data.seed_schemas import Version
     from klamm.runtime.steps import Work
 
 log = logging.getLogger(__name__)
@@ -79,7 +82,15 @@ async def apply_seed(seed: Seed, call: ControlCall, *, is_stored: bool) -> None:
         await notes.load(call)
     for _ in range(_ATTEMPTS_MAX):
         await call.wait_for_metadata()
-        plan = await _plan(call, seed)
+        new_versions: list[Version] = []  # those of an earlier attempt stay, because another broker may use them
+        try:
+            plan = await _plan(call, seed, new_versions)
+        except (Refusal, ControlError):
+            if new_versions:
+                from klamm.control.topic_data.seed_schemas import unregister
+
+                await unregister(call, new_versions)
+            raise
         if await _delete_replaced(call, plan):
             break
     else:
@@ -92,12 +103,15 @@ async def apply_seed(seed: Seed, call: ControlCall, *, is_stored: bool) -> None:
     await notes.save(call)
     for name, records in plan.records.items():
         rows = seeding.rows_of(seed, name)
-        if records and not await seeding.write_records(call, name, rows, records) and is_stored:
+        if records and not await seeding.write_records(call, name, rows, records, has_rivals=True) and is_stored:
             await _adopt_records(call, name, rows)
 
 
-async def _plan(call: ControlCall, seed: Seed) -> _Plan:
-    """Decide on the changes and validate them. This creates only the state topics and the schemas."""
+async def _plan(call: ControlCall, seed: Seed, new_versions: list[Version]) -> _Plan:
+    """Decide on the changes and validate them.
+
+    This creates only the state topics, and the schemas that the records need. It adds those to `new_versions`.
+    """
     allowed = Allowed(seed.allowed, _WAY_OUT)
     ordinary = [topic for topic in seed.topics if topic.name not in _STATE_TOPICS]
     existing = await call.retry(lambda: call.run_on_any_broker(_existing, [topic.name for topic in ordinary]))
@@ -113,7 +127,7 @@ async def _plan(call: ControlCall, seed: Seed) -> _Plan:
             if group.config:
                 await _alter(call, configs.GROUP, group.name, group.config, validate_only=True)
 
-    await _create_state(call, seed)
+    await _create_state(call, seed, new_versions)
     call.cluster.seed = seed = await _keeping_old_records(call, seed)  # a reset creates the topics like this too
     records: dict[str, list[NewRecord]] = {}
     findings: list[Finding] = []
@@ -136,19 +150,14 @@ def _was_seeded(call: ControlCall) -> bool:
     return bool(call.cluster.singleton(SeedNotes).topics)
 
 
-async def _create_state(call: ControlCall, seed: Seed) -> None:
+async def _create_state(call: ControlCall, seed: Seed, new_versions: list[Version]) -> None:
     state_topics = [topic for topic in seed.topics if topic.name in _STATE_TOPICS]
     state_records = {name: rows for name, rows in seed.records.items() if name in _STATE_TOPICS}
-    try:
-        await seeding.create_seed(Seed(state_topics, state_records, seed.schemas), call)
-    except ControlError as error:
-        if not call.cluster.singleton(SeedNotes).are_stored or "incompatible" not in error.message:
-            raise
-        way_out = (
-            "The data directory keeps the versions of earlier startups, even of refused ones. If no record uses "
-            "them, start without the seed and delete the subject"
-        )
-        raise ControlError(BAD_ARGUMENT, f"{error.message.rstrip('.')}. {way_out}") from None
+    await seeding.create_seed(Seed(state_topics, state_records), call)
+    if seed.schemas:
+        from klamm.control.topic_data.seed_schemas import register_new
+
+        await register_new(call, seed, new_versions)
 
 
 def _subject_parts(seed: Seed, name: str) -> list[str]:
@@ -230,6 +239,8 @@ async def _prepare(
     name, rows = topic.name, seeding.rows_of(seed, topic.name)
     if change.settings:
         await _alter(call, configs.TOPIC, name, change.settings, validate_only=True)
+    if change.replication_factor:  # are there enough brokers?
+        await call.retry(partial(seeding.validate, call, topic))
     if change.action == "create" and not rows.items and not _was_seeded(call):
         return [], []
     if change.action in ("keep", "fill"):
@@ -290,6 +301,9 @@ async def _change_topics(call: ControlCall, seed: Seed, changes: Mapping[str, Ch
             await _alter(call, configs.TOPIC, name, change.settings)
         if change.partitions:
             await call.retry(partial(call.run_on_any_broker, _add_partitions, name, change.partitions))
+        if change.replication_factor:
+            await call.wait_for_metadata()
+            await call.retry(partial(call.run_on_any_broker, _reassign, name, change.replication_factor))
     await call.wait_for_metadata()
     if renewed := [name for name, change in changes.items() if change.action != "keep" and name in notes.topics]:
         await call.retry(partial(call.run_on_any_broker, _forget_offsets, renewed))
@@ -344,6 +358,20 @@ def _add_partitions(context: NodeContext, name: str, count: int) -> Work[None]:
     (topic,) = yield from context.run(topics.list_topics([name]))
     if len(topic.partitions) < count:  # a broker in another container may have the same declaration
         yield from context.run(topics.add_partitions(name, count))
+
+
+def _reassign(context: NodeContext, name: str, count: int) -> Work[None]:
+    """Start giving each partition `count` replicas. The brokers then copy the records while they serve clients."""
+    (topic,) = yield from context.run(topics.list_topics([name]))
+    brokers = yield from context.run(_broker_ids())
+    targets = {(name, each.index): with_replicas(each, count, brokers) for each in topic.partitions}
+    for error in (yield from context.run(topics.reassign(targets))).values():
+        raise error
+
+
+def _broker_ids() -> Operation[list[int]]:
+    response = yield Send(ANY_BROKER, MetadataRequest(topics=[]))
+    return sorted(each.node_id for each in response.brokers)
 
 
 def _delete(context: NodeContext, judged: Mapping[str, Existing], may_lose_records: bool) -> Work[bool]:

@@ -24,6 +24,8 @@ from klamm.runtime.steps import Work
 log = logging.getLogger(__name__)
 
 _HASHES_PER_STEP: Final = 500
+_PRODUCER_ID: Final = 1 << 62
+"""Brokers that start at the same time with the same seed all write as this producer. No controller gets to this id."""
 
 
 async def create_seed(seed: Seed, call: ControlCall, *, keeps_settings: bool = True) -> None:
@@ -61,8 +63,12 @@ async def encode(call: ControlCall, name: str, rows: Rows) -> list[NewRecord]:
     return records
 
 
-async def write_records(call: ControlCall, name: str, rows: Rows, records: Sequence[NewRecord]) -> bool:
+async def write_records(
+    call: ControlCall, name: str, rows: Rows, records: Sequence[NewRecord], *, has_rivals: bool = False
+) -> bool:
     """Write the serialized `rows` unless the topic has ever had a record, and return whether they were written.
+
+    With `has_rivals`, other brokers may be writing the same records.
 
     The topic's note says UNFINISHED meanwhile, so that the next startup repeats an interrupted seeding. Raises
     ControlError or TimeoutError.
@@ -73,9 +79,10 @@ async def write_records(call: ControlCall, name: str, rows: Rows, records: Seque
     check_partitions(name, len(ends), rows, records)
     notes = call.cluster.singleton(SeedNotes)
     await notes.note_records(call, name, UNFINISHED, topic_id, ())
-    writes, hashes, refused = await call.retry(
-        partial(call.run_on_any_broker, _produce, name, records, notes.are_stored)
-    )
+    outcome = await call.retry(partial(call.run_on_any_broker, _produce, name, records, notes.are_stored, has_rivals))
+    if outcome is None:
+        return False
+    writes, hashes, refused = outcome
     keep_writes(call, writes)
     if notes.are_stored:
         await notes.note_records(call, name, UNFINISHED if refused else digest_of(rows.items), topic_id, hashes)
@@ -132,14 +139,21 @@ def _id_and_ends(context: NodeContext, name: str) -> Work[tuple[str, list[int]]]
 
 
 def _produce(
-    context: NodeContext, name: str, records: Sequence[NewRecord], needs_hashes: bool
-) -> Work[tuple[NotedWrites, list[str], tuple[int, str] | None]]:
-    """Return the writes, each partition's hashes, and the first refused record's number with the reason."""
+    context: NodeContext, name: str, records: Sequence[NewRecord], needs_hashes: bool, has_rivals: bool = False
+) -> Work[tuple[NotedWrites, list[str], tuple[int, str] | None] | None]:
+    """Return the writes, each partition's hashes, and the first refused record's number with the reason.
+
+    Returns None if another broker is ahead with the same records.
+    """
     hashes: list[dict[int, str]] = [{} for _ in (yield from context.run(partitions_of([name])))]
-    refused = None
-    results = yield from context.run(Producer(name, 0).produce(records, context.clock.time_ms()))
+    refused, producer = None, Producer(name, 0, stops_at_failure=has_rivals)
+    if has_rivals:
+        producer.share_id(_PRODUCER_ID)
+    results = yield from context.run(producer.produce(records, context.clock.time_ms()))
     for number, result in enumerate(results, 1):
         if isinstance(result, KafkaError):
+            if result.code == errors.OUT_OF_ORDER_SEQUENCE_NUMBER:
+                return None
             refused = refused or (number, str(result))
         elif needs_hashes:
             hashes[result.partition][result.offset] = hash_of(records[number - 1])
