@@ -513,11 +513,14 @@ def _preset(spec: ClusterSpec, node: NodePlan, host: str, port: int) -> Preset |
     from pathlib import Path
 
     from klamm.launch.exposure import judge_passwords
-    from klamm.presets.passwords import passwords_from
+    from klamm.presets.passwords import PUBLISHED, passwords_from
     from klamm.presets.preset import parse_kinds, preset
+    from klamm.presets.secure_folder import refuse_showing_to_git
 
     kinds, passwords = parse_kinds(spec.secure), passwords_from(node.environ)
     spec.allowed.enforce(judge_passwords(kinds, passwords, host, node.overrides, node.environ))
+    if passwords is not PUBLISHED:
+        refuse_showing_to_git(Path(spec.secure_dir), [Path(spec.secure_dir, "client.properties")])
     chosen = preset(kinds, Path(spec.secure_dir).absolute(), host, port, passwords)
     user_settings = _user_settings(node.properties or (), node.environ, {})
     if (own := chosen.settings.get(SUPER_USERS)) and (given := user_settings.pop(SUPER_USERS, "").strip()):

@@ -18,7 +18,14 @@ from pathlib import Path
 from typing import Any, Final
 
 from klamm.kproto.request import LOOPBACK
-from klamm.presets.secure_folder import move_secret, prepare_folder, refuse_foreign, secret_path, write_private
+from klamm.presets.secure_folder import (
+    move_secret,
+    prepare_folder,
+    refuse_foreign,
+    refuse_showing_to_git,
+    secret_path,
+    write_private,
+)
 from klamm.runtime.clock import StoppedClock
 from klamm.server.config.sources.client_listener import advertised_host
 from klamm.system.file_locks import locked
@@ -96,6 +103,9 @@ def certificates(folder: Path, host: str, user: str, *others: str) -> Certificat
     files = CertificateFiles.of(folder)
     # The first check takes no lock, because the folder may be read-only or the user's own.
     planned = _renewal(files, host, user, others) if any(path.exists() for path in files) else None
+    refuse_showing_to_git(
+        folder, planned.contents if planned else [*files, *(folder / f"{each}.pem" for each in others)]
+    )
     for name in (_AUTHORITY_KEY, _SERVER):
         if _issued_by_klamm(folder / name):
             # The settings that a hand-over has written for Kafka's nodes name the broker's certificate.

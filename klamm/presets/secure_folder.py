@@ -16,7 +16,7 @@ from typing import Final
 from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.values import ConfigError
 from klamm.server.security.node_secret import NODE_USER, is_secret, new_secret
-from klamm.system.privacy import ignore_in_git, ignoring_new
+from klamm.system.privacy import ignore_in_git, ignoring_new, seen_by_git
 from klamm.system.text_files import read_limited
 
 SECRET_FILE: Final = f"{NODE_USER}.secret"
@@ -42,6 +42,19 @@ def prepare_folder(folder: Path) -> None:
             (folder / PRIVATE).mkdir(mode=0o700, exist_ok=True)
         ignore_in_git(folder, (f"/{name}" for name in _CLIENT_SECRETS))  # the other files may be the user's
         ignore_in_git(folder / PRIVATE)
+
+
+def refuse_showing_to_git(folder: Path, paths: Iterable[Path]) -> None:
+    """Raise ValueError if git would see one of these new files with a client's secret.
+
+    That can only happen if the folder has the user's own `.gitignore`, which klamm does not change.
+    """
+    names = [path.name for path in paths if path.name in _CLIENT_SECRETS and not path.exists()]
+    if names and (folder / ".gitignore").exists() and (seen := seen_by_git(folder, names)):
+        raise ValueError(
+            f"git would see the secrets in {', '.join(seen)}: add each name as a line to {folder / '.gitignore'}, "
+            "or choose another folder with --secure-dir"
+        )
 
 
 def move_secret(folder: Path, name: str, *, leaves_link: bool = False) -> None:

@@ -5,13 +5,24 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 
 def ignore_in_git(directory: str | os.PathLike[str], patterns: Iterable[str] = ("*",)) -> None:
     """Give a directory a `.gitignore`, unless it has one or cannot be written."""
     with contextlib.suppress(OSError), open(os.path.join(directory, ".gitignore"), "x", encoding="utf-8") as file:
         file.writelines(f"{line}\n" for line in ("# Written by klamm", *patterns))
+
+
+def seen_by_git(directory: str | os.PathLike[str], names: Sequence[str]) -> list[str]:
+    """Return the names that git would offer to add in a directory. There are none without git or a repository."""
+    import subprocess
+
+    with contextlib.suppress(OSError):
+        done = subprocess.run(["git", "check-ignore", "--", *names], cwd=directory, capture_output=True, check=False)
+        if done.returncode in (0, 1):  # 1 says that no name is ignored
+            return [name for name in names if os.fsencode(name) not in done.stdout.splitlines()]
+    return []
 
 
 @contextlib.contextmanager

@@ -199,3 +199,19 @@ def test_invalid_passwords_are_refused_without_showing_them(tmp_path, text):
 def test_the_users_super_users_are_kept(tmp_path):
     (node,) = plan(tmp_path, "plain,acl", {"KAFKA_SUPER_USERS": "User:carol"}).nodes
     assert node.overrides["super.users"] == "User:admin;User:carol;User:klamm-node"
+
+
+@pytest.mark.parametrize(("kind", "passwords"), [("mtls", ""), ("plain", "admin=own-1,alice=own-2,bob=own-3")])
+def test_a_gitignore_of_the_user_must_cover_the_secrets(tmp_path, monkeypatch, kind, passwords):
+    monkeypatch.setenv("KLAMM_SECURE_PASSWORDS", passwords)
+    folder = tmp_path / "certs"
+    folder.mkdir()
+    (folder / ".gitignore").write_text("*.bak\n")
+    before = staged_by_git(tmp_path)
+    done = run_here("start", "--memory", "--secure", kind, "--secure-dir", str(folder))
+    assert done.returncode and "git would see the secrets in client." in done.stderr
+    assert [path.name for path in folder.iterdir()] == [".gitignore"]
+    (folder / ".gitignore").write_text("client.*\nalice.pem\nbob.pem\n")
+    with started(tmp_path, "--memory", "--secure", kind, "--secure-dir", "certs"):
+        staged = {tmp_path / name for name in staged_by_git(tmp_path) - before}
+        assert staged.isdisjoint(files_with(folder, b"PRIVATE KEY", b"own-1"))
