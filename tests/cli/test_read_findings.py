@@ -254,3 +254,14 @@ def test_a_copy_with_a_group_is_resumed_by_the_printed_line(cluster, topic, fail
     assert rest and ("--allow" in rest) == (failure != "first record")
     assert [klamm(*command, *shlex.split(rest)).status, klamm(*command).status] == [0, 0]
     assert sorted(map(int, values(target))) == list(range(10))
+
+
+@pytest.mark.parametrize("ending", ["--exit", "--from-beginning -n 2"])
+def test_output_by_an_evidently_mistaken_filter_has_status_1(cluster, topic, ending):
+    cluster.produce(topic, records=[{"value": {"status": each}} for each in ("done", "new")])
+    command = "consume", topic, *ending.split(), "--filter"
+    done = klamm(*command, "value.stauts!=done")
+    assert (done.status, len(done.out.splitlines())) == (1, 2)
+    assert "similar name status. To go on anyway: --allow filter" in done.err
+    assert klamm(*command, "value.stauts!=done", "--allow", "filter").status == 0
+    assert klamm(*command, "value.error!=timeout").status == 0, "a field can be optional"

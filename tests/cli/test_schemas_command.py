@@ -47,6 +47,8 @@ def test_check_refuses_a_near_miss_of_a_subject(near_miss):
     Path("int.avsc").write_text('"int"')
     run("schemas register payments-value int.avsc")
     assert "--allow similar-subject" in run(f"schemas check {near_miss} int.avsc", 1)
+    assert "--allow similar-subject" in run(f"schemas level {near_miss} --set NONE", 1)
+    assert run(f"schemas level {near_miss} --json")["is_default"]
     for new in (f"{near_miss} --allow similar-subject", "payments-key", "payments2-value", "payments-dlq-value"):
         assert run(f"schemas check {new} int.avsc --json")["compatible"] is None
 
@@ -74,8 +76,9 @@ def test_imports_come_from_the_options_then_the_files_folder_then_the_working_di
         assert "registry" not in run(f"schemas register o{number} shop/order.proto -I first -I second")
         assert f"n{number}" in run("schemas show v1/money.proto")
         Path(folder, "v1/money.proto").unlink()
-    said = run("schemas check o4 shop/order.proto -I frist")
-    assert "imports v1/money.proto" in said and "version 4 from the registry" in said and "-I frist is ignored" in said
+    said = run("schemas check o4 shop/order.proto")
+    assert "imports v1/money.proto" in said and "version 4 from the registry" in said
+    assert "-I frist is not a folder" in run("schemas check o4 shop/order.proto -I frist", 2)
 
 
 def test_the_advice_for_a_changed_import_works_as_printed(monkeypatch):

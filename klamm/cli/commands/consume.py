@@ -175,7 +175,7 @@ def _consume(client: Client, args: argparse.Namespace) -> int:
         with suppress(BrokenPipeError):  # after `2>&1`
             choice.review(is_done=False)
         return 0
-    choice.review(is_done=printer.count != args.max_messages or consumer.is_done)
+    choice.conclude(is_done=printer.count != args.max_messages or consumer.is_done)
     if args.exit and printer.has_timed_out and not consumer.is_done:
         report(f"stopped before the end, because no record has arrived for {args.idle:g} s")
         client.is_incomplete = True
@@ -210,6 +210,12 @@ class _Choice:
         """Let the filter say what it could not compare."""
         if self._selection is not None:
             self._selection.review(is_done=is_done)
+
+    def conclude(self, *, is_done: bool) -> None:
+        """Raise Refusal if the records have shown that the filter is mistaken, so that no script trusts the output."""
+        if self._selection is not None and not self._has_group:  # a group's filter was judged before its commits
+            self._allowed.enforce(self._selection.verdict(is_done=is_done)[0])
+        self.review(is_done=is_done)
 
     def _matching(self, selection: Selection, records: list[Consumed], limit: int | None) -> list[Consumed]:
         from klamm.runtime.steps import run_to_completion  # imports asyncio, which a plain `consume` does not need

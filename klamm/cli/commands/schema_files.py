@@ -23,7 +23,7 @@ def loader_of(args: argparse.Namespace) -> Loader:
     included = [folder for option in args.proto_path or () for folder in option.split(os.pathsep) if folder]
     for folder in included:
         if not os.path.isdir(folder):
-            report(f"-I {folder} is ignored, because it is not a folder")
+            raise ValueError(f"-I {folder} is not a folder")
     return Loader(included)
 
 

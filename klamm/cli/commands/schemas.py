@@ -88,6 +88,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     change = level.add_mutually_exclusive_group()
     change.add_argument("--set", type=str.upper, choices=_LEVELS, metavar="LEVEL", help=", ".join(_LEVELS))
     change.add_argument("--unset", action="store_true", help="make the subject follow the default again")
+    add_allow_argument(level, Kind.SIMILAR_SUBJECT)
     delete = add("delete", _delete, "delete a subject, or one of its versions", "rm")
     delete.add_argument("subject", metavar="SUBJECT", type=not_empty, help=subject)
     delete.add_argument("--version", type=count, metavar="N", help="delete only this version")
@@ -160,7 +161,7 @@ def _check(registry: RegistryClient, args: argparse.Namespace) -> int:
     level = _level_of(registry, args.subject)
     has_versions = bool(registry.find(versions))
     if not has_versions:
-        args.allow.enforce(_near_misses(registry, args.subject))
+        args.allow.enforce(_near_misses(registry, args.subject, "nothing would be compared"))
     # For a new subject, a registry either validates the schema or responds with 404.
     ask = registry.ask if has_versions else registry.find
     result: dict[str, Any] | None
@@ -188,14 +189,14 @@ def _check(registry: RegistryClient, args: argparse.Namespace) -> int:
     return 1 if compatible is False else 0
 
 
-def _near_misses(registry: RegistryClient, subject: str) -> list[Finding]:
+def _near_misses(registry: RegistryClient, subject: str, consequence: str) -> list[Finding]:
     """Return a finding if a subject without versions is evidently meant as one that exists."""
     from klamm.control.names import is_clear_typo
 
     with suppress(NoSchemaError):  # the user may not list the subjects
         for known in sorted(registry.ask("/subjects"), reverse=True):  # -value before -key
             if known in (f"{subject}-value", f"{subject}-key") or is_clear_typo(subject, known):
-                text = f"there is no subject {subject}, so nothing would be compared. The registry has {known}"
+                text = f"there is no subject {subject}, so {consequence}. The registry has {known}"
                 return [Finding(Kind.SIMILAR_SUBJECT, text)]
     return []
 
@@ -214,6 +215,10 @@ def _level(registry: RegistryClient, args: argparse.Namespace) -> int:
     path = _config_path(args.subject)
     if args.unset and args.subject is None:
         raise ValueError("--unset needs a subject")
+    if args.subject is not None and not registry.find(f"{subject_path(args.subject)}/versions"):
+        if args.set:
+            args.allow.enforce(_near_misses(registry, args.subject, "the level would apply to no schema"))
+        report(f"the subject {args.subject} has no schema yet")
     if args.set:
         registry.ask(path, {"compatibility": args.set}, "PUT")
     own = registry.find(path) or {}
@@ -222,8 +227,6 @@ def _level(registry: RegistryClient, args: argparse.Namespace) -> int:
         registry.ask(path, method="DELETE")
         if own:
             registry.ask(path, own, "PUT")
-    if args.subject is not None and not registry.find(f"{subject_path(args.subject)}/versions"):
-        report(f"the subject {args.subject} has no schema yet")
     level = _level_of(registry, args.subject)
     is_default = args.subject is None or "compatibilityLevel" not in own
     row = {"subject": args.subject, "level": level, "is_default": is_default}
