@@ -1,15 +1,13 @@
-"""Decides from facts whether the result of a `where` can be trusted. It does no I/O.
-
-A field that no record has is normal, because a test checks for events that must not happen. It is doubtful only if the
-schemas forbid it, or if the records have the data under a nearly identical name or in another form.
-"""
+"""Decides from facts whether the result of a `where` can be trusted, and words the doubt. It does no I/O."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from klamm.control.filter_facts import FilterFacts, SchemaFacts, path_text
+from klamm.control.filter_facts import FilterFacts, SchemaFacts
+from klamm.record_tools.diagnosis.judge import Cause, Diagnosis, why_missing, why_unequal
+from klamm.record_tools.diagnosis.survey import Sought, Strength
 from klamm.schemas.record_json import doubt_about_unit
 from klamm.tuples import NamedTuple
 
@@ -63,15 +61,23 @@ def _of_schemas(topic: str, blind: BlindSpots, facts: FilterFacts) -> Iterator[D
 
 def _of_terms(topic: str, facts: FilterFacts) -> Iterator[Doubt]:
     for term in facts.terms:
-        if term.other_form is not None and (term.hides_record or not term.matches):
-            yield Doubt(
-                f"where asks for {term.wanted!r:.80} as {path_text(term.path)}, which does not match "
-                f"{term.other_form.shown} at {term.other_form.place}; pass the value in the form that the record has",
-                is_hint=True,
-            )
-        elif (meant := term.near_names.get(term.depth)) is not None:
-            *outer, name = term.path[: term.depth + 1]
-            if name not in facts.schemas.get(str(term.path[0]), SchemaFacts()).words:
-                missing, existing = path_text((*outer, name)), path_text((*outer, meant))
-                text = f"where asks for {missing}, which no record in {topic} has; did you mean {existing}?"
-                yield Doubt(text, is_hint=True)
+        diagnosis = why_unequal(term) or why_missing(term)
+        if diagnosis is None or diagnosis.strength < Strength.LIKELY:  # a test that passes must not be noisy
+            continue
+        in_schemas = facts.schemas.get(term.sought.part, SchemaFacts()).words
+        if diagnosis.cause is not Cause.SIMILAR_NAME or term.sought.route[diagnosis.depth] not in in_schemas:
+            yield Doubt(f"where asks for {_explained(topic, term.sought, diagnosis)}", is_hint=True)
+
+
+def _explained(topic: str, sought: Sought, diagnosis: Diagnosis) -> str:
+    cause, _, depth, meant, place = diagnosis
+    wanted = f"{sought.wanted!r:.80} as {sought.path()}"
+    if cause is Cause.SIMILAR_NAME:
+        return f"{sought.path(depth + 1)}, which no record in {topic} has; did you mean {sought.path(depth)}.{meant}?"
+    if cause is Cause.SIMILAR_VALUE:
+        return f"{wanted}, which no record in {topic} has; did you mean {meant!r:.80}?"
+    if cause is Cause.NO_OBJECT:
+        return f"{sought.path()}, but no {sought.part} in {topic} is a JSON object"
+    stored = {Cause.LIST: "a list", Cause.JSON_IN_STRING: "JSON inside a string"}.get(cause, f"{meant!r:.80}")
+    where = f"at {place}" if place else f"in {sought.path(depth)}"
+    return f"{wanted}, which does not match {stored} {where}; pass the value in the form that the record has"

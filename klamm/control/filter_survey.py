@@ -6,13 +6,15 @@ It reads the records a second time, so that a filter that finds its record does 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
-from klamm.control.filter_facts import FilterFacts, OtherForm, Path, SchemaFacts, Term, terms_of
+from klamm.control.filter_facts import FilterFacts, SchemaFacts
+from klamm.record_tools.diagnosis.other_forms import has_spellings, is_json_match, json_type
+from klamm.record_tools.diagnosis.survey import FieldSurvey, OtherForm, Route, Sighting, Sought, Strength, follow
 from klamm.schemas.exact_json import read_small_object
 from klamm.schemas.json_matching import read_like_python
 from klamm.schemas.record_json import PARTS, json_text_of
@@ -38,9 +40,11 @@ class Survey:
         self._schemas, self._topic = schemas, topic
         self._wanted = {part: where[part] for part in PARTS if part in where and where[part].is_decoded}
         self._numbers = {name: where[name] for name in ("offset", "timestamp") if name in where}
-        terms = [term for part, each in self._wanted.items() for term in terms_of((part,), each.content)]
-        terms += [Term(("headers", name), _text(data)) for name, data in where["headers"]]
-        self._terms = terms[:_TERMS_MAX]
+        terms = [term for part, each in self._wanted.items() for term in _lowered(part, (), each.content)]
+        terms += [Sought("headers", (name,), _text(data), is_typed=True) for name, data in where["headers"]]
+        self._terms = [FieldSurvey(each) for each in terms[:_TERMS_MAX]]
+        self._has_other_spellings = False
+        """Whether a field has had values that may be spelt otherwise than the filter's, so that all records count."""
         self._codecs: dict[str, dict[Codec, None]] = {part: {} for part in self._wanted}
         """The schemas that the records have."""
         self._schemaless: set[str] = set()
@@ -50,7 +54,8 @@ class Survey:
     @property
     def needs_more(self) -> bool:
         """Whether more records could change the verdict."""
-        return bool(self._terms) and (self._count < _SAMPLE or any(term.is_doubtful for term in self._terms))
+        is_doubtful = self._has_other_spellings or any(map(_seems_misspelt, self._terms))
+        return bool(self._terms) and (self._count < _SAMPLE or is_doubtful)
 
     def add(self, records: Iterable[Record]) -> Work[None]:
         for record in records:
@@ -71,32 +76,47 @@ class Survey:
                     typed[part] = form
         other_forms, is_near_miss = [], all(getattr(record, name) == each for name, each in self._numbers.items())
         for term in self._terms:
-            part, sighting = str(term.path[0]), term.look_up(parts)
-            is_match = term.is_match(sighting) or self._has_same_bytes(record, term)
+            part, route = term.sought.part, term.sought.route
+            if part not in parts:  # a tombstone, or no key
+                is_near_miss = False
+                continue
+            sighting = follow(parts[part], route)
+            is_match = term.has_field(sighting) and is_json_match(sighting.content, term.sought.wanted)
+            is_match = is_match or self._has_same_bytes(record, term.sought)
             is_other_form = not is_match and term.is_other_form(sighting)
             if is_other_form and part in typed:  # Avro and Protobuf convert the filter, so the form may be fine
-                is_match = yield from self._matches_by_schema(typed[part], getattr(record, part), term)
+                is_match = yield from self._matches_by_schema(typed[part], getattr(record, part), term.sought)
                 # A schema compares a list as a whole, so another item may be what differs.
-                is_other_form = not any(isinstance(step, int) for step in term.path)
-            term.count(sighting, is_match=is_match)
-            if part not in typed and sighting.depth:  # Avro and Protobuf refuse an unknown field themselves
-                term.seek_near_name(sighting)
+                is_other_form = not any(isinstance(step, int) for step in route)
+            self._count_sighting(term, sighting, is_match=is_match)
+            if not is_match and not term.has_field(sighting) and part not in typed:
+                term.study_absence(parts[part])  # Avro and Protobuf refuse an unknown field themselves
             if is_other_form and not is_match:
                 other_forms.append((term, sighting))
             is_near_miss = is_near_miss and (is_match or is_other_form)
         for term, sighting in other_forms:
-            if term.other_form is None or (is_near_miss and not term.hides_record):
-                shown = "JSON inside a string" if sighting.is_in_text else f"{sighting.content!r:.80}"
-                term.other_form = OtherForm(shown, f"offset {record.offset} of {record.topic}-{record.partition}")
-                term.hides_record = is_near_miss
+            place = f"offset {record.offset} of {record.topic}-{record.partition}"
+            term.note_other_form(OtherForm(sighting, place, is_near_miss))
 
-    def _has_same_bytes(self, record: Record, term: Term) -> bool:
+    def _count_sighting(self, term: FieldSurvey, sighting: Sighting, *, is_match: bool) -> None:
+        term.has_been_equal = term.has_been_equal or is_match
+        if is_match or term.has_field(sighting):
+            term.present += 1
+            term.study_value(sighting.content)
+        else:
+            term.absent += 1
+        if sighting.depth == len(term.sought.route) and sighting.content is not None:
+            is_alike = is_match or (
+                term.has_field(sighting) and json_type(sighting.content) is json_type(term.sought.wanted)
+            )
+            self._has_other_spellings = self._has_other_spellings or not is_alike or has_spellings(term.sought.wanted)
+
+    def _has_same_bytes(self, record: Record, term: Sought) -> bool:
         """Return whether a term matches without decoding, as the key "1" does, or a repeated header."""
-        part = str(term.path[0])
-        if part == "headers":
-            return any(name == term.path[1] and _text(data) == term.wanted for name, data in record.headers)
-        wanted = self._wanted[part]
-        return bool(getattr(record, part) == wanted.data) or wanted.is_text_of(getattr(record, part))
+        if term.part == "headers":
+            return any(name == term.route[0] and _text(data) == term.wanted for name, data in record.headers)
+        wanted, data = self._wanted[term.part], getattr(record, term.part)
+        return bool(data == wanted.data) or wanted.is_text_of(data)
 
     def _decoded(self, record: Record, part: str, data: bytes) -> Work[tuple[Form | None, Any]]:
         """Return the schema and content of a key or value. Data that is not JSON is returned as a string."""
@@ -112,9 +132,9 @@ class Survey:
         except ValueError:
             return None, _text(data)
 
-    def _matches_by_schema(self, form: Form, data: bytes, term: Term) -> Work[bool]:
+    def _matches_by_schema(self, form: Form, data: bytes, term: Sought) -> Work[bool]:
         assert self._schemas is not None
-        wanted = _only(self._wanted[str(term.path[0])].content, term.path[1:])
+        wanted = _only(self._wanted[term.part].content, term.route)
         try:
             return (yield from self._schemas.convert(partial(form.matches, data, wanted), len(data)))
         except ValueError:
@@ -124,18 +144,18 @@ class Survey:
         """Return the facts of the records so far, and of the topic's schemas."""
         schemas = {}
         for part in self._wanted:
-            terms = [term for term in self._terms if term.path[0] == part]
+            terms = [term for term in self._terms if term.sought.part == part]
             if self._schemas is not None:
                 with suppress(ValueError):  # the registry has failed, or a schema cannot be used
                     schemas[part] = yield from self._schema_facts(self._schemas, part, terms)
         return FilterFacts(self._terms, schemas)
 
-    def _schema_facts(self, schemas: Schemas, part: str, terms: list[Term]) -> Work[SchemaFacts]:
+    def _schema_facts(self, schemas: Schemas, part: str, terms: list[FieldSurvey]) -> Work[SchemaFacts]:
         stored, wanted = self._codecs[part], self._wanted[part].content
         refusals = yield from _refusals(schemas, stored, part, wanted)
         # Nothing validates a stored value against its JSON Schema, so the records can have what the schema forbids.
-        is_possible = "" in refusals or part in self._schemaless or all(term.matches for term in terms)
-        if is_possible and not any(term.depth in term.near_names for term in terms) and not any(refusals):
+        is_possible = "" in refusals or part in self._schemaless or all(term.has_been_equal for term in terms)
+        if is_possible and not any(map(_seems_misspelt, terms)) and not any(refusals):
             return SchemaFacts()
         subjects = _subjects(self._topic, part, (yield from schemas.ask("/subjects")), {each.name for each in stored})
         others: list[Codec] = []
@@ -149,6 +169,20 @@ class Survey:
         refusal = "" if is_possible or "" in of_others else next(iter(refusals + of_others), "")
         has_event_types = any(subject != f"{self._topic}-{part}" for subject in subjects)
         return SchemaFacts(refusal, "" in of_others, has_event_types, frozenset(words))
+
+
+def _lowered(part: str, route: Route, wanted: Any) -> Iterator[Sought]:
+    """Yield one term for each scalar of a filter's key or value."""
+    if wanted and isinstance(wanted, dict | list):
+        for step, item in wanted.items() if isinstance(wanted, dict) else enumerate(wanted):
+            yield from _lowered(part, (*route, step), item)
+    else:
+        yield Sought(part, route, wanted, is_typed=True)
+
+
+def _seems_misspelt(term: FieldSurvey) -> bool:
+    """Return whether the records so far suggest a typo. A later record, or a schema, may still have the name."""
+    return not term.is_field_known and term.similar is not None and term.similar.strength >= Strength.LIKELY
 
 
 def _subjects(topic: str, part: str, registered: list[str], record_names: set[str]) -> list[str]:
@@ -192,7 +226,7 @@ def _refusals(schemas: Schemas, codecs: Iterable[Codec], part: str, wanted: Any)
     return reasons
 
 
-def _only(wanted: Any, path: Path) -> Any:
+def _only(wanted: Any, path: Route) -> Any:
     """Return a filter without the fields that are off a path. A list stays whole, because its length counts."""
     if not path or not isinstance(wanted, dict):
         return wanted

@@ -5,5 +5,6 @@ consumed records, and `copying.py` sends them on. `write_check/` finds out if re
 target.
 
 A filter warns from two sources. `filter_mistakes.py` reads only its text. `term_facts.py` counts what each term has met
-in the records, and `filter_warnings.py` judges these facts.
+in the records, and `filter_warnings.py` words the warnings. `diagnosis/` explains a field or value that was never
+found, also for a test's `where`.
 """

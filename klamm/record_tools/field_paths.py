@@ -5,18 +5,9 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from klamm.tuples import NamedTuple
-
 MISSING: Final = object()
 """Stands for a field that does not exist, because None is JSON's null."""
 _STEP: Final = re.compile(r"\.?([^.\[\]]+)|\[(\d+)\]")
-
-
-class DeadEnd(NamedTuple):
-    """Where a route leaves a JSON value: `depth` of its steps exist, and they lead to `content`."""
-
-    depth: int
-    content: Any
 
 
 def route_of(path: str) -> list[str]:
@@ -43,11 +34,3 @@ def value_at(value: Any, route: list[str]) -> Any:
             if name in value and (found := value_at(value[name], route[count:])) is not MISSING:
                 return found
     return MISSING
-
-
-def dead_end(value: Any, route: list[str]) -> DeadEnd:
-    """Follow a route that `value` lacks as far as it exists."""
-    depth = 0
-    while depth < len(route) - 1 and (inner := value_at(value, [route[depth]])) is not MISSING:
-        value, depth = inner, depth + 1
-    return DeadEnd(depth, value)

@@ -368,7 +368,7 @@ class _TermCompiler:
                     return _header_text(data)
             return MISSING
 
-        first_value = self._observed(find, route=[name])
+        first_value = self._observed(find, "headers", [name])
         if term.op == ":":
             contains = _header_contains(name, term.text)
             return lambda candidate: first_value(candidate) is not MISSING and contains(candidate)

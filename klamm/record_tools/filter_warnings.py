@@ -1,30 +1,23 @@
-"""Judges the facts of `term_facts.py`, and words what a filter could not compare. This module has no I/O or state."""
+"""Words what a filter could not compare, from `term_facts.py` and `diagnosis/`. This module has no I/O or state."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Container, Iterator
+from collections.abc import Container, Iterator
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.record_tools.diagnosis.judge import Cause, Diagnosis, enum_symbols, why_missing, why_unequal
+from klamm.record_tools.diagnosis.survey import Strength
 from klamm.record_tools.filter_syntax import ORDERS, has_value_form, is_number, quoted
 from klamm.system.humanize import tallied
-from klamm.system.typos import differ_in_one_letter, is_clear_typo, letters_of
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.record_tools.filter_syntax import Term
     from klamm.record_tools.term_facts import FilterFacts, TermFacts
 
 _SHOWN_CHARACTERS: Final = 80
-_TYPO_LENGTH_MIN: Final = 4
-"""Shorter names often differ in one letter on purpose, as `id` and `uid`."""
-_ENUM_VALUES_MAX: Final = 20
-"""A field with few values that repeat is a status or a type. In other fields, similar values are just other values."""
-_SHAPE_RECORDS_MIN: Final = 10
-"""How many records show that a topic holds no JSON objects. Fewer can be poison records, as dead letters often are."""
 _DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
-_NUMBER: Final = re.compile(r"^-\d+|\d+")
 
 
 class Stage(Enum):
@@ -65,7 +58,7 @@ def judge(facts: FilterFacts, stage: Stage, warned: Container[str] = ()) -> list
     for each in facts.terms:
         subject = f"absent {each.term.field}"
         if subject not in warned and (text := _about_absence(each, stage)):
-            doubts.append(Doubt(subject, text, is_evident=_is_path_mistaken(each)))
+            doubts.append(Doubt(subject, text, is_evident=_is_evident(why_missing(each))))
         if stage is not Stage.READING:  # these can wait for complete counts
             doubts += _about_contents(each, facts.records, stage)
     first_of_subject: dict[str, Doubt] = {}
@@ -105,40 +98,31 @@ def _about_null(facts: TermFacts) -> str:
         advice = f"To require a value, write `{has_value_form(field)}`"
     else:
         advice = f"To match them too, write `{has_value_form(field, is_negated=True)}`"
-    cause = "" if facts.is_field_known else _cause(facts)
     finding = f"{_source(facts)} was {_truth(facts)} where {field} is missing, in {_share(facts.absent, facts)}"
-    return f"{finding}. {cause or advice}"
+    return f"{finding}. {_cause(facts) or advice}"
 
 
 def _cause(facts: TermFacts) -> str:
     """Return what the records have instead of a field that none of them has, or ""."""
-    if facts.list_depth is not None:
-        return _about_list(facts, facts.list_depth)
-    if facts.json_text_depth is not None:
-        path = _path(facts, facts.json_text_depth)
-        return f"{path} is a string with JSON in it, which a colon can search, as in {path}:TEXT"
-    if similar := _most_similar(facts.route[facts.depth], facts.names):
-        return f"A record has the similar name {_short(similar)}"
-    if facts.unstructured + facts.unreadable == facts.absent:
-        return f"No {facts.part} was a JSON object"
+    match why_missing(facts):
+        case Diagnosis(Cause.LIST, _, depth):
+            return _about_list(facts, depth)
+        case Diagnosis(Cause.JSON_IN_STRING, _, depth):
+            path = _short(facts.sought.path(depth))
+            return f"{path} is a string with JSON in it, which a colon can search, as in {path}:TEXT"
+        case Diagnosis(Cause.SIMILAR_NAME, meant=meant):
+            return f"A record has the similar name {_short(meant)}"
+        case Diagnosis(Cause.NO_OBJECT):
+            return f"No {facts.sought.part} was a JSON object"
     return ""
 
 
-def _is_path_mistaken(facts: TermFacts) -> bool:
-    """Return whether the records show that a field cannot exist. If not, it may just be optional."""
-    if facts.is_field_known:
-        return False
-    if facts.list_depth or facts.json_text_depth:  # the records have the path's first steps, so they are no poison
-        return True
-    if any(_is_typo(facts.route[facts.depth], name) for name in facts.names):
-        return True
-    has_other_shape = 0 in (facts.list_depth, facts.json_text_depth) and not facts.names
-    has_no_object = has_other_shape or facts.unstructured + facts.unreadable == facts.absent
-    return has_no_object and facts.absent >= _SHAPE_RECORDS_MIN
+def _is_evident(diagnosis: Diagnosis | None) -> bool:
+    return diagnosis is not None and diagnosis.strength is Strength.EVIDENT
 
 
 def _about_list(facts: TermFacts, depth: int) -> str:
-    path, rest = _path(facts, depth), _short(".".join(facts.route[depth:]))
+    path, rest = _short(facts.sought.path(depth)), _short(".".join(map(str, facts.sought.route[depth:])))
     return f"{path} is a list: name one item, as in {path}[0].{rest}, or search all of them with {path}:TEXT"
 
 
@@ -146,9 +130,9 @@ def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterat
     term, source = facts.term, _source(facts)
     if facts.is_field_known and facts.unreadable:
         yield Doubt(
-            f"unreadable {facts.part}",
-            f"{source} was {_truth(facts)} for {_share(facts.unreadable, facts)} whose {facts.part} is not valid JSON, "
-            f"such as {facts.first_unreadable}",
+            f"unreadable {facts.sought.part}",
+            f"{source} was {_truth(facts)} for {_share(facts.unreadable, facts)} whose {facts.sought.part} is not "
+            f"valid JSON, such as {facts.first_unreadable}",
         )
     if facts.is_field_known and facts.list_depth is not None:
         yield Doubt(f"list {term.field}", f"in some records, {_about_list(facts, facts.list_depth)}")
@@ -189,12 +173,7 @@ def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterat
 
 
 def _near_miss(facts: TermFacts, record_count: int) -> tuple[Any, bool] | None:
-    """Return a value that an equality has narrowly missed, and whether it was evidently meant, or None.
-
-    A value that no record has is normal, as in a search for an id. It is a mistake if the records have it in another
-    spelling or without a clear typo, or if the field never has its type. A replaced letter is only doubtful, because
-    `shop-b` is as good a value as `shop-a`.
-    """
+    """Return a value that an equality has narrowly missed, and whether it was evidently meant, or None."""
     # A term that only some records have reached, as in `key=a value.status=Paid`, may be right for the others.
     if facts.has_been_equal or facts.tested < record_count:
         return None
@@ -204,24 +183,22 @@ def _near_miss(facts: TermFacts, record_count: int) -> tuple[Any, bool] | None:
         return None if text in ("true", "false") else (values[0], True)
     if types and bool not in types and not any(issubclass(each, str) for each in types):
         return None if is_number(text) else (values[0], True)
-    texts = list(dict.fromkeys(values))
-    if types != {str}:  # a subclass of str is a decimal or a time, which has many spellings
-        return None
-    is_like_enum = len(texts) <= _ENUM_VALUES_MAX and len(values) >= 2 * len(texts)
-    if is_like_enum and is_number(text) and not any(character.isdigit() for each in texts for character in each):
-        return texts[0], True
-    for each in texts:
-        if _is_spelling(facts.term, each):
-            return each, True
-    similar = _most_similar(text, texts) if is_like_enum else ""
-    return (similar, _is_typo(text, similar)) if similar else None
+    symbols = enum_symbols(values)
+    if symbols and is_number(text) and not any(character.isdigit() for each in symbols for character in each):
+        return symbols[0], True
+    diagnosis = why_unequal(facts)
+    if facts.term.is_quoted:  # quotes show that each sign is meant
+        if diagnosis and diagnosis.cause is Cause.OTHER_FORM and str(diagnosis.meant).lower() != text.lower():
+            return None
+    elif types == {str}:
+        for each in dict.fromkeys(values):
+            if _is_foreign_syntax(text, each):
+                return each, True
+    return None if diagnosis is None else (diagnosis.meant, _is_evident(diagnosis))
 
 
-def _is_spelling(term: Term, value: str) -> bool:
-    """Return whether a term's text means `value`, as `Paid`, `paid;`, `paid,sent` and `~pai` mean "paid"."""
-    text = term.text
-    if term.is_quoted or text.casefold() == value.casefold():  # quotes show that each sign is meant
-        return text.casefold() == value.casefold()
+def _is_foreign_syntax(text: str, value: str) -> bool:
+    """Return whether a term's text means `value`, as `paid;`, `paid,sent` and `~pai` mean "paid"."""
     parts = [part.strip("\\\"'").casefold() for part in re.split("[,;|]", text)]
     if value and value.casefold() in parts:
         return True
@@ -243,27 +220,6 @@ def _unmet_text(facts: TermFacts, record_count: int) -> str:
     return " ".join([term.text, *term.next_words]) if facts.has_met_spaces or not facts.selected else ""
 
 
-def _most_similar(wanted: str, names: Collection[str]) -> str:
-    """Return the name of which `wanted` is a clear typo, or else one that differs in one letter, or ""."""
-    typos = (name for name in names if _is_typo(wanted, name))
-    others = (name for name in names if _may_be_mistyped(wanted, name) and differ_in_one_letter(wanted, name))
-    return next(typos, "") or next(others, "")
-
-
-def _is_typo(wanted: str, name: str) -> bool:
-    """Return whether two names differ only in their style, as `orderRef` and `order_ref`, or by a clear typo."""
-    if letters_of(wanted) == letters_of(name):
-        return _NUMBER.findall(wanted) == _NUMBER.findall(name)  # "1.5" is not "15"
-    return _may_be_mistyped(wanted, name) and is_clear_typo(wanted, name)
-
-
-def _may_be_mistyped(wanted: str, name: str) -> bool:
-    short, long = sorted(len(letters_of(each)) for each in (wanted, name))
-    if short < _TYPO_LENGTH_MIN or long - short > 1:
-        return False
-    return _NUMBER.findall(wanted) == _NUMBER.findall(name)  # `line1` and `line2` are two fields
-
-
 def _described(value: Any) -> str:
     if isinstance(value, list | dict):
         return "a list" if isinstance(value, list) else "an object"
@@ -272,10 +228,6 @@ def _described(value: Any) -> str:
     if isinstance(value, str):
         return f"a text, such as {quoted(_short(value))}"
     return f"a number, such as {_short(repr(value))}"
-
-
-def _path(facts: TermFacts, depth: int) -> str:
-    return _short(facts.part + "".join(f"[{step}]" if step.isdecimal() else f".{step}" for step in facts.route[:depth]))
 
 
 def _source(facts: TermFacts) -> str:

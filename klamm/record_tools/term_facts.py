@@ -6,68 +6,38 @@ A term only sees the records that reach it: in `key=a value.id=7`, the second te
 from __future__ import annotations
 
 import re
-from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.record_tools.field_paths import MISSING, dead_end, route_of, value_at
+from klamm.record_tools.diagnosis.survey import SAMPLED_VALUES, TEXT_MAX, FieldSurvey, OtherForm, Sighting, Sought
+from klamm.record_tools.field_paths import MISSING, route_of, value_at
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
+    from collections.abc import Callable
 
     from klamm.record_tools.deserializers import ShownRecord
     from klamm.record_tools.filter_syntax import Term
 
-_STUDIED_RECORDS: Final = 100
-"""How many records without a term's field are searched for the cause."""
-_SAMPLED_RECORDS: Final = 1000
-"""From how many records an equality keeps the values of its field."""
-_NAMES_MAX: Final = 200
-"""How many names are kept as candidates for a misspelt one. An object with more is a map."""
-_TEXT_MAX: Final = 200
-"""A longer text is not a name or a value that someone has typed."""
 _LIKE_COMPARISON: Final = re.compile(r"\$?\.?([A-Za-z_][\w.\[\]-]{0,200}+)((?:[=<>:]|!=).*)")
 
 
-class TermFacts:
-    """One comparison, and what the records have had in the place of its field.
+class TermFacts(FieldSurvey):
+    """One comparison's survey, with the facts that only this syntax needs, such as the words after the term.
 
-    `find` returns a record's field, or `MISSING`. For a field inside the key or value, `part` says which, and `route`
-    is the path. For a header, `part` is "", and `route` has only its name.
+    `find` returns a record's field, or `MISSING`. Records whose schema was not available are not counted.
     """
 
     def __init__(self, term: Term, find: Callable[[ShownRecord], Any], part: str, route: list[str]) -> None:
-        self.term, self.find, self.part, self.route = term, find, part, route
-        self.present = 0
-        """The number of records that had the field, even if it was null."""
-        self.absent = 0
-        """The number of records that lacked it. Those whose schema was not available are not counted."""
-        self.exists_elsewhere = False
-        """Whether a record that did not reach the term has the field."""
+        is_equality = term.op in ("=", "!=") and not term.is_null_comparison
+        super().__init__(Sought(part, tuple(route), term.text if is_equality else MISSING))
+        self.term, self.find = term, find
+        self._samples_left = SAMPLED_VALUES if is_equality else 0
         self.selected = 0
         """How many records the term's alternative has matched. Only counted if the judge needs it."""
 
-        self.unstructured = 0
-        """How many of the absent were plain text or a number, which have no fields."""
-        self.unreadable = 0
-        """How many of the absent were binary data or invalid JSON, which may well contain the field."""
         self.first_unreadable = ""
-        self.depth = 0
-        """The most steps of the route that a record without the field had."""
-        self.names: dict[str, None] = {}
-        """The names that records had in place of the step at `depth`."""
-        self.list_depth: int | None = None
-        """After how many steps a record had a list, although the next step is a name."""
-        self.json_text_depth: int | None = None
-        """After how many steps a record had a string with JSON in it."""
-
         self.misfits = 0
         """The number of records whose field had a type that the term cannot compare, such as "n/a" for `>100`."""
         self.first_misfit: Any = None
-
-        self.values: list[Any] = []
-        """The field's first values, if the term is an equality. A list, an object or a long text is kept as None."""
-        self.has_been_equal = False
-        self._samples_left = _SAMPLED_RECORDS if term.op in ("=", "!=") and not term.is_null_comparison else 0
 
         self.whole_text = ""
         """The term's text with the words after it, such as `Ann Lee` for `name=Ann Lee`, if a record had that."""
@@ -88,10 +58,6 @@ class TermFacts:
     def tested(self) -> int:
         return self.present + self.absent
 
-    @property
-    def is_field_known(self) -> bool:
-        return self.present > 0 or self.exists_elsewhere
-
     def observe(self, record: ShownRecord) -> Any:
         """Return the record's field like `find`, and count the record."""
         value = self.find(record)
@@ -101,9 +67,9 @@ class TermFacts:
             else:
                 self.present += 1
                 if self._samples_left:
-                    self._note_value(value)
+                    self._note_value(record, value)
                 if self.term.next_words and isinstance(value, str):
-                    self._note_text(value[:_TEXT_MAX])
+                    self._note_text(value[:TEXT_MAX])
             self._record = record
             self._value = value
         return value
@@ -122,48 +88,30 @@ class TermFacts:
             is_in_field = isinstance(self._value, str | int | float) and str(self._value) == word
             (self.or_words_in_field if is_in_field else self.or_words_elsewhere)[word] = None
 
-    def _note_value(self, value: Any) -> None:
+    def _note_value(self, record: ShownRecord, value: Any) -> None:
         self._samples_left -= 1
-        is_short_text = isinstance(value, str) and len(value) <= _TEXT_MAX
-        self.values.append(value if is_short_text or isinstance(value, int | float) else None)
+        self.study_value(value)
+        if self.has_been_equal or self.other_form is not None:
+            self._samples_left = 0
+        elif self.values[-1] is not None and self.is_other_form(sighting := Sighting(len(self.sought.route), value)):
+            self.note_other_form(OtherForm(sighting, record.place, hides_record=False))
 
     def _note_absence(self, record: ShownRecord) -> None:
-        if not self.part:
-            self.absent += 1
-            if self.absent <= _STUDIED_RECORDS:
-                self._note_names(0, (name for name, _ in record.record.headers))
+        part = self.sought.part
+        if part == "headers":
+            self.study_absence({name: data and data.decode(errors="replace") for name, data in record.record.headers})
+        elif record.undecoded and any(each.part == part for each in record.undecoded):
             return
-        if record.undecoded and any(each.part == self.part for each in record.undecoded):
-            return
-        tree = record.tree(self.part)
-        if isinstance(tree, dict | list):
-            if self.absent - self.unstructured - self.unreadable < _STUDIED_RECORDS:
-                self._study(tree)
-        elif isinstance(tree, str) and (self._is_broken_object(record, tree) or record.is_opaque(self.part)):
+        elif isinstance(tree := record.tree(part), str) and (self._is_broken(record, tree) or record.is_opaque(part)):
             self.unreadable += 1
             self.first_unreadable = self.first_unreadable or record.place
-        elif tree is not None:
-            self.unstructured += 1
+        else:
+            self.study_absence(tree)
         self.absent += 1
 
-    def _is_broken_object(self, record: ShownRecord, tree: str) -> bool:
+    def _is_broken(self, record: ShownRecord, tree: str) -> bool:
         """Return whether the data begins like an object. A bracket does not count, because log lines begin with it."""
-        return tree.startswith("{") and not (record.data(self.part) or b"").startswith(b'"')
-
-    def _study(self, tree: Any) -> None:
-        depth, content = dead_end(tree, self.route)
-        if isinstance(content, dict):
-            self._note_names(depth, content)
-        elif isinstance(content, list) and content and not self.route[depth].isdecimal():
-            self.list_depth = depth
-        elif isinstance(content, str) and content.startswith('{"'):
-            self.json_text_depth = depth
-
-    def _note_names(self, depth: int, names: Iterable[str]) -> None:
-        if depth > self.depth:
-            self.depth, self.names = depth, {}
-        if depth == self.depth and len(self.names) < _NAMES_MAX:
-            self.names.update(dict.fromkeys(name for name in islice(names, _NAMES_MAX) if len(name) <= _TEXT_MAX))
+        return tree.startswith("{") and not (record.data(self.sought.part) or b"").startswith(b'"')
 
     def _note_text(self, text: str) -> None:
         term = self.term

@@ -23,5 +23,11 @@ def differ_in_one_letter(name: str, other: str) -> bool:
     return len(letters) == len(other_letters) and sum(map(ne, letters, other_letters)) == 1
 
 
+def differ_in_label(name: str, other: str) -> bool:
+    """Return whether two names differ in a short label, as "groupA" and "groupB", or "eu.shop" and "us.shop"."""
+    label = r"(?<![^-_.])[^-_.]{1,3}(?![^-_.])|(?<=[a-z])[A-Z]$"
+    return re.sub(label, "?", name) == re.sub(label, "?", other)
+
+
 def letters_of(name: str) -> str:
     return re.sub("[-_. ]", "", name.lower())

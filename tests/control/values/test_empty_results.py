@@ -9,6 +9,7 @@ from urllib.request import Request, urlopen
 
 import pytest
 
+from compat.features.commands.in_process import klamm
 from klamm.control import filter_survey
 from klamm.testing import Cluster, ControlTimeoutError, KlammWarning
 from tests.schemas.converting import logical, record
@@ -105,6 +106,28 @@ def test_a_misspelt_field_gets_a_hint(cluster, topic, stored, wanted, meant):
 def test_a_correct_check_for_absence_is_quiet(cluster, topic, stored, wanted):
     cluster.produce(topic, values=stored)
     assert hint(cluster, topic, value=wanted) == ""
+
+
+@pytest.mark.parametrize(
+    ("stored", "wanted", "text", "meant"),
+    [
+        ({"status": "paid"}, {"stauts": "sent"}, "value.stauts=sent", "status"),
+        ({"payload": {"reason": "fraud"}}, {"reason": "fraud"}, "value.reason=fraud", "payload.reason"),
+        ({"status": "canceled"}, {"status": "cancelled"}, "value.status=cancelled", "canceled"),
+        ({"id": ID}, {"id": ID.replace("-", "")}, f"value.id={ID.replace('-', '')}", ID),
+        ({"items": [{"sku": "a"}]}, {"items": {"sku": "a"}}, "value.items.sku=a", "a list"),
+        ({"body": '{"n": 1}'}, {"body": {"n": 2}}, "value.body.n=2", "JSON"),
+        ({"items": ["tea"]}, {"item": "tea"}, "value.item=tea", None),
+    ],
+    ids=repr,
+)
+def test_where_and_a_command_find_the_same_cause(cluster, topic, stored, wanted, text, meant):
+    cluster.produce(topic, values=[stored] * 2)
+    done = klamm("consume", topic, "--exit", "--filter", text, "-b", cluster.bootstrap_servers)
+    if meant is None:
+        assert (hint(cluster, topic, value=wanted), done.status) == ("", 0)
+    else:
+        assert meant in hint(cluster, topic, value=wanted) and meant in done.err
 
 
 def test_one_record_in_another_form_is_not_hidden_by_others(cluster, topic):

@@ -1,0 +1,81 @@
+"""Decides why a term has never found its field, or never its value. This module has no I/O.
+
+Both are normal: fields are optional, and tests check for events that must not happen. So there is a diagnosis only if
+the records have the data under a nearly identical name, or in another form.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from enum import Enum, auto
+from operator import attrgetter
+from typing import Any, Final
+
+from klamm.record_tools.diagnosis.similar_names import has_other_letter, is_typo
+from klamm.record_tools.diagnosis.survey import FieldSurvey, Strength
+from klamm.tuples import NamedTuple
+
+_ENUM_VALUES_MAX: Final = 20
+_SHAPE_RECORDS_MIN: Final = 10
+"""How many records show that a topic holds no JSON objects. Fewer can be poison records, as dead letters often are."""
+
+
+class Cause(Enum):
+    LIST = auto()
+    JSON_IN_STRING = auto()
+    SIMILAR_NAME = auto()
+    NO_OBJECT = auto()
+    OTHER_FORM = auto()
+    SIMILAR_VALUE = auto()
+
+
+class Diagnosis(NamedTuple):
+    """The cause lies after `depth` steps of the term's route. `meant` is the name or value that the records have."""
+
+    cause: Cause
+    strength: Strength
+    depth: int = 0
+    meant: Any = None
+    place: str = ""
+
+
+def why_missing(field: FieldSurvey) -> Diagnosis | None:
+    """Return the best reason why no record has the field. A name that exists is no typo."""
+    return None if field.is_field_known else max(_reasons_for_absence(field), key=attrgetter("strength"), default=None)
+
+
+def _reasons_for_absence(field: FieldSurvey) -> Iterator[Diagnosis]:
+    by_shape = Strength.EVIDENT if field.absent >= _SHAPE_RECORDS_MIN and not field.has_objects else Strength.POSSIBLE
+    for cause, depth in (Cause.LIST, field.list_depth), (Cause.JSON_IN_STRING, field.json_text_depth):
+        if depth is not None:  # records with the route's first steps are no poison
+            yield Diagnosis(cause, Strength.EVIDENT if depth else by_shape, depth)
+    if field.similar is not None:
+        yield Diagnosis(Cause.SIMILAR_NAME, field.similar.strength, field.depth, field.similar.name)
+    if field.absent and field.unstructured + field.unreadable == field.absent:
+        yield Diagnosis(Cause.NO_OBJECT, by_shape)
+
+
+def why_unequal(field: FieldSurvey) -> Diagnosis | None:
+    """Return the value that an equality has narrowly missed."""
+    depth, wanted = len(field.sought.route), field.sought.wanted
+    if (form := field.other_form) is not None and (form.hides_record or not field.has_been_equal):
+        if form.sighting.text_depth is not None:
+            return Diagnosis(Cause.JSON_IN_STRING, Strength.EVIDENT, form.sighting.text_depth, None, form.place)
+        return Diagnosis(Cause.OTHER_FORM, Strength.EVIDENT, depth, form.sighting.content, form.place)
+    if field.has_been_equal or not isinstance(wanted, str):
+        return None
+    symbols = enum_symbols(field.values)
+    for is_similar, strength in (is_typo, Strength.EVIDENT), (has_other_letter, Strength.POSSIBLE):
+        for symbol in symbols:
+            if is_similar(wanted, symbol):
+                return Diagnosis(Cause.SIMILAR_VALUE, strength, depth, symbol)
+    return None
+
+
+def enum_symbols(values: Sequence[Any]) -> list[str]:
+    """Return the few texts that a status or a type repeats. In other fields, similar values are just other values."""
+    present = [each for each in values if each is not None]
+    symbols = list(dict.fromkeys(present))
+    # A subclass of str is a decimal or a time, which has many spellings.
+    is_enum = len(symbols) <= min(_ENUM_VALUES_MAX, len(present) / 2) and all(type(each) is str for each in symbols)
+    return symbols if is_enum else []
