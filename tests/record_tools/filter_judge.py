@@ -186,7 +186,8 @@ def faults(seed, count):
         meant = [offset for offset, row in enumerate(rows) if is_meant(meaning, row)]
         found, said = selected(text, records)
         is_documented = text == spell(meaning, documented)
-        if said and is_documented:
+        is_rightly_said = "is always true" in said and len(meant) == len(rows)
+        if said and is_documented and not is_rightly_said:
             yield habits, text, said
         elif not said and found != meant:
             yield habits, text, f"selects {len(found)} records instead of {len(meant)}"
