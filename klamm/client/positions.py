@@ -75,7 +75,7 @@ def doubts(position: Position, offsets: Mapping[TopicPartition, int], now_ms: in
 
 
 def refuse_unreachable(position: Position, offsets: Mapping[TopicPartition, int]) -> None:
-    """Raise ValueError before a group is moved to a time in seconds, or to an offset that no partition has."""
+    """Raise ValueError before a change is made at a time in seconds, or at an offset that no partition has."""
     value = position.value
     if position.kind == "time" and value in _SHORT_TIMES_MS:
         raise ValueError(f"{value} milliseconds since 1970 is {_day(value)}. Seconds need three more zeros")

@@ -149,5 +149,7 @@ def _selects_schema(row: Any) -> bool:
 
 def _has_schemas(row: Any) -> bool:
     """Return whether a line selects a schema, or may have a fingerprint. An export has these in `raw`."""
-    has_fingerprint = isinstance(row, dict) and ("key_fingerprint" in row or "value_fingerprint" in row or "raw" in row)
-    return has_fingerprint or _selects_schema(row)
+    if not isinstance(row, dict):
+        return False
+    has_fingerprint = "key_fingerprint" in row or "value_fingerprint" in row or "raw" in row
+    return has_fingerprint or (("key_schema" in row or "value_schema" in row) and _selects_schema(row))

@@ -26,7 +26,7 @@ from klamm.client import topics
 from klamm.client.blocking import Client
 from klamm.client.configs import TOPIC, alter_configs, describe_configs
 from klamm.client.offsets import log_ranges
-from klamm.client.positions import locate_in_log
+from klamm.client.positions import locate_in_log, refuse_unreachable
 from klamm.client.routing import find_topic, partitions_of
 from klamm.findings import Kind
 from klamm.kproto import errors
@@ -207,6 +207,7 @@ def _delete_records(client: Client, args: argparse.Namespace) -> None:
         if args.before.kind == "offset" and args.before.value > end:  # a typo must not delete everything
             reason = f"{args.topic}-{index} ends at offset {end}; `--before end` deletes all records"
             raise KafkaError(errors.OFFSET_OUT_OF_RANGE, reason)
+    refuse_unreachable(args.before, offsets)
     for warning in warnings:
         report(warning)
     if args.dry_run:
