@@ -21,6 +21,7 @@ from klamm.cli.ready_file import write_ready
 from klamm.cli.rolling_restart import Health, RollingRestart, check_health
 from klamm.launch.child import NodeProcess
 from klamm.launch.directories import STATE_FILE
+from klamm.launch.logs import LogStream
 from klamm.launch.plan import ClusterPlan
 from klamm.launch.runner import NodeExited, Runner
 from klamm.log.disk.staged_disk import naming_file
@@ -63,7 +64,7 @@ class Supervisor:
         """The nodes that were handed over, or that died without --restart."""
         self._exit_check: asyncio.Task[None] | None = None
         self._on_change, self._is_json = on_change, log_format == "json"
-        self._output_lock = threading.Lock()
+        self._output, self._output_lock = LogStream(sys.stderr, is_json=self._is_json), threading.Lock()
         self._stopping = asyncio.Event()
         self._is_interrupted = self._has_served = False
         self._status = 0
@@ -248,10 +249,15 @@ class Supervisor:
         ready = self.runner.ready()
         if self._rolling is not None:
             ready["restart"] = self._rolling.state
-        if (directory := self.runner.plan.nodes[0].cluster_dir) is not None:
-            with naming_file(path := os.path.join(directory, STATE_FILE)):
-                write_ready(path, {"pid": os.getpid(), **ready})
-        self._on_change(ready, is_first)
+        try:
+            if (directory := self.runner.plan.nodes[0].cluster_dir) is not None:
+                with naming_file(path := os.path.join(directory, STATE_FILE)):
+                    write_ready(path, {"pid": os.getpid(), **ready})
+            self._on_change(ready, is_first)
+        except OSError as error:
+            if is_first:
+                raise
+            self._log(f"the nodes keep running, but their new state cannot be written: {error}")  # as on a full disk
 
     def _write(self, name: str | None, text: str) -> None:
         """Print a line of a node's output, or of the supervisor's if `name` is None."""
@@ -261,9 +267,8 @@ class Supervisor:
             line = f'{{"node": "{name}", {text[1:]}'
         else:
             line = json.dumps({"node": name, "message": text})
-        with self._output_lock, contextlib.suppress(OSError):  # keep running if nothing reads the log
-            sys.stderr.write(f"{line}\n")
-            sys.stderr.flush()
+        with self._output_lock:
+            self._output.write(f"{line}\n")
 
     def _log(self, text: str) -> None:
         self._write(None, text)

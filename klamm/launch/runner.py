@@ -7,7 +7,7 @@ import contextlib
 import gc
 import os
 import sys
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
@@ -244,11 +244,19 @@ class Runner:
         return not starting.cancelled()
 
 
-async def leave(nodes: Iterable[NodeRunner], timeout_s: float) -> None:
-    """Prepare nodes for a stop of the whole cluster. After `timeout_s`, they keep their remaining leaderships."""
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(timeout_s):
-            await asyncio.gather(*(node.leave() for node in nodes))
+async def leave(nodes: Sequence[NodeRunner], timeout_s: float) -> None:
+    """Prepare nodes for a stop of the whole cluster. After `timeout_s`, they keep their remaining leaderships.
+
+    If one of them dies meanwhile, the others get only the short timeout.
+    """
+    leaving = asyncio.gather(*(node.leave() for node in nodes))
+    try:
+        waited: list[asyncio.Future[Any]] = [leaving, *(node.ended for node in nodes)]
+        done, _ = await asyncio.wait(waited, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(leaving, SHORT_LEAVE_TIMEOUT_S if done else 0)
+    finally:
+        leaving.cancel()
 
 
 async def serve(runner: Runner, stopping: asyncio.Event, on_ready: Callable[[], None]) -> int:

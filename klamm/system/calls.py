@@ -148,6 +148,9 @@ class System(Protocol):
     def wait_readable(self, pipe: IO[bytes], seconds: float, /) -> bool:
         """Wait until a pipe has data or is at EOF. Returns False after `seconds`."""
 
+    def wait_writable(self, stream: IO[str], seconds: float, /) -> bool:
+        """Wait until a short write would not block. Returns False after `seconds`, and True if it cannot tell."""
+
     def disable_sigpipe(self, own: socket.socket, /) -> None:
         """Keep a socket from raising SIGPIPE on macOS, where `without_sigpipe` has no effect."""
 

@@ -267,6 +267,15 @@ def wait_readable(pipe: IO[bytes], seconds: float) -> bool:
     return bool(polling.poll(max(seconds, 0) * 1000))
 
 
+def wait_writable(stream: IO[str], seconds: float) -> bool:
+    polling = select.poll()
+    try:
+        polling.register(stream, select.POLLOUT)
+    except (OSError, TypeError):  # a stream in memory
+        return True
+    return bool(polling.poll(seconds * 1000))
+
+
 def disable_sigpipe(own: socket.socket) -> None:
     if sys.platform == "darwin":
         own.setsockopt(socket.SOL_SOCKET, _SO_NOSIGPIPE, 1)

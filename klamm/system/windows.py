@@ -390,6 +390,11 @@ def wait_readable(pipe: IO[bytes], seconds: float) -> bool:
     return True
 
 
+def wait_writable(stream: IO[str], seconds: float) -> bool:
+    """Return True, because Windows has no call that waits for room in a pipe."""
+    return True
+
+
 def disable_sigpipe(own: socket.socket) -> None:
     """Do nothing, because Windows has no SIGPIPE."""
 

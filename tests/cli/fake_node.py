@@ -1,4 +1,4 @@
-"""A fake node process for the supervisor's tests. Its `habit` is empty, die, never, late, deaf, once, timed or leaves.
+"""A fake node process for the supervisor's tests. Its `habit`, such as die, never or deaf, says how it differs.
 
 It reports ready immediately, prints the commands that it receives, and exits when its pipe is closed. With `timed` it
 also prints their times, because lines from different nodes are not read in the order in which they were written.
@@ -37,6 +37,10 @@ def main():
         command = line.strip()
         if command == "stop" or habit in ("timed", "late"):
             print(f"got {command}{f' {time.monotonic()}' if habit == 'timed' else ''}", file=sys.stderr, flush=True)
+        if command == "leave" and habit == "dies-leaving":
+            return 4
+        if command == "leave" and habit == "never-leaves":
+            continue
         if command == "leave":
             print(json.dumps({"event": "left"}), flush=True)
         elif habit != "deaf":

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import io
 import json
 import os
@@ -18,7 +19,7 @@ from compat.harness.waiting import eventually
 from klamm.cli import rolling_restart, supervisor
 from klamm.cli.rolling_restart import Health
 from klamm.cli.supervisor import Supervisor
-from klamm.launch import child
+from klamm.launch import child, runner
 from klamm.launch.plan import ClusterPlan, NodePlan
 from klamm.launch.spec import ClusterSpec
 
@@ -344,3 +345,28 @@ async def test_lines_as_json(tmp_path: Path) -> None:
     rows = [json.loads(line) for line in cluster.lines]
     assert rows[0] == {"node": "node-1", "message": "begins"}
     assert all(set(row) == {"node", "message"} for row in rows)
+
+
+async def test_a_death_during_the_stop_ends_the_wait_for_the_others(tmp_path, monkeypatch):
+    monkeypatch.setattr(runner, "_LEAVE_TIMEOUT_S", 86_400)
+    monkeypatch.setattr(runner, "SHORT_LEAVE_TIMEOUT_S", 0.01)
+    cluster = Cluster(tmp_path, ("dies-leaving", "never-leaves"), check_health=HealthChecks())
+    await cluster.until(lambda: cluster.reported)
+    cluster.supervisor.stop()
+    assert await cluster.running == 1
+    assert "node-2 | got stop" in cluster.lines
+
+
+@pytest.mark.posix("sends signals")
+async def test_a_full_disk_does_not_end_the_supervisor(tmp_path, monkeypatch):
+    def write_to_full_disk(*_):
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    cluster = Cluster(tmp_path, ("", ""))
+    await cluster.until(lambda: cluster.reported)
+    monkeypatch.setattr(supervisor, "write_ready", write_to_full_disk)
+    os.kill(cluster.pid(1), signal.SIGKILL)
+    await cluster.until(lambda: any("keep running" in line and "No space" in line for line in cluster.lines))
+    cluster.supervisor.stop()
+    await cluster.running
+    assert "node-2 | got stop" in cluster.lines
