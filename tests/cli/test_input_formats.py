@@ -2,6 +2,8 @@
 
 import json
 import random
+from functools import partial
+from itertools import pairwise
 
 import pytest
 
@@ -142,13 +144,13 @@ def test_an_array_of_records(cluster, indent):
 
 def test_documents_do_not_depend_on_the_chunks():
     chance = random.Random(1)
-    documents = [{"n": number, "text": '"]}\\', "inner": [[], {"a": None}]} for number in range(6)]
+    documents = [{"n": number, "text": '"]},é😀\\', "inner": [[], {"a": None}]} for number in range(6)]
     for _ in range(50):
         indent = chance.choice([None, 0, 2])
-        text = "\n".join(json.dumps(each, indent=indent) for each in (documents[0], documents[1:5], documents[5]))
-        lines = text.encode().split(b"\n")
-        cuts = sorted({0, len(lines), *chance.choices(range(len(lines)), k=8)})
-        chunks = [lines[start:end] for start, end in zip(cuts, cuts[1:], strict=False)]  # noqa: RUF007
+        dumps = partial(json.dumps, indent=indent, ensure_ascii=chance.random() < 0.5)
+        data = chance.choice("\n ").join(map(dumps, (documents[0], documents[1:5], documents[5]))).encode()
+        cuts = sorted({0, len(data), *chance.choices(range(len(data)), k=chance.choice([8, 800]))})
+        chunks = [data[start:end] for start, end in pairwise(cuts)]
         assert [json.loads(each) for chunk in split_documents(chunks) for each in chunk] == documents
 
 
@@ -172,11 +174,19 @@ def test_an_invalid_document_stops_after_the_valid_ones(cluster, text, problem):
 
 def test_an_error_does_not_wait_for_the_rest_of_the_input():
     def chunks():
-        yield [b"not JSON"]
+        yield b"not JSON\n"
         raise AssertionError("it has read on")
 
     with pytest.raises(ValueError, match="line 1"):
         list(split_documents(chunks()))
+
+
+def test_an_array_on_one_line_is_not_read_whole():
+    def chunks():
+        yield b'[{"n": 1}, {"n": 2}, {"n'
+        raise AssertionError("it has read on")
+
+    assert next(split_documents(chunks())) == [b'{"n":1}', b'{"n":2}']
 
 
 def test_timestamps_in_iso_8601(cluster):

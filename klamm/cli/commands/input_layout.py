@@ -82,7 +82,7 @@ def judge_layout(first_lines: Sequence[bytes], used: Layout) -> Finding | None:
 def _is_record(lines: list[bytes]) -> bool:
     """Return whether the first document is a line of a dump. An application's dead letter can begin like one."""
     try:
-        row = read_record_line(next(split_documents([lines]))[0], is_strict=False)
+        row = read_record_line(next(split_documents([b"\n".join(lines)]))[0], is_strict=False)
     except ValueError:
         return False
     if _KCAT_FIELDS.issubset(row):

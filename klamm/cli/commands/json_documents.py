@@ -30,24 +30,31 @@ def is_unfinished(data: bytes) -> bool:
     return False
 
 
-def split_documents(chunks: Iterable[list[bytes]]) -> Iterator[list[bytes]]:
-    """Yield the documents that each chunk of lines completes, without the whitespace between their tokens.
+def split_documents(chunks: Iterable[bytes]) -> Iterator[list[bytes]]:
+    """Yield the documents that each chunk completes, without the whitespace between their tokens.
 
     Each element of a top-level array counts as a document. Raises ValueError after yielding the documents before it.
     """
     splitter = _Splitter()
-    for lines in chunks:
-        splitter.add(lines)
+    for chunk in chunks:
+        splitter.add(chunk)
         if splitter.is_worth_parsing:
             yield from splitter.take(is_last=False)
+    splitter.add(b"\n" if splitter.is_in_line else b"")
     yield from splitter.take(is_last=True)
 
 
 class _Splitter:
-    """No JSON token spans lines. So an error at the end of whole lines means "unfinished", and any other is real."""
+    """Parses the input only up to its last line break, comma or brace, which can split no token but a string.
+
+    So an error at the end of that text, or an unterminated string, means "unfinished", and any other is real.
+    """
 
     def __init__(self) -> None:
         self._pieces: list[str] = []
+        self._tail = bytearray()
+        """The input after the last place at which it may be split."""
+        self.is_in_line = False
         self._length = 0
         self._unfinished_length = 0
         self._first_line = 1
@@ -58,9 +65,13 @@ class _Splitter:
     def is_worth_parsing(self) -> bool:
         return self._unfinished_length < _LARGE or self._length >= min(2 * self._unfinished_length, _LENGTH_MAX)
 
-    def add(self, lines: list[bytes]) -> None:
-        self._pieces.append(b"\n".join([*lines, b""]).decode(errors="surrogateescape"))
-        self._length += len(self._pieces[-1])
+    def add(self, chunk: bytes) -> None:
+        if end := max(map(chunk.rfind, (b"\n", b",", b"}"))) + 1:
+            self._pieces.append((self._tail + chunk[:end]).decode(errors="surrogateescape"))
+            self._tail.clear()
+        self._tail += chunk[end:]
+        self._length += len(chunk)
+        self.is_in_line = not chunk.endswith(b"\n") if chunk else self.is_in_line
 
     def take(self, *, is_last: bool) -> Iterator[list[bytes]]:
         text, position = "".join(self._pieces), 0
@@ -77,13 +88,13 @@ class _Splitter:
                 position = end
                 self._array_expects = self._array_expects and "comma"
         except json.JSONDecodeError as error:
-            if error.pos < len(text):
+            if error.pos < len(text) and not error.msg.startswith("Unterminated string"):
                 problem, place = error.msg.removesuffix(" at"), error.pos
         except RecursionError:
             problem, place = "it is nested too deeply", position
         if not problem and is_last and (position < len(text) or self._array_expects):
             problem, place = "the input ends before the document does", min(position, len(text) - 1)
-        elif not problem and len(text) - position >= _LENGTH_MAX:
+        elif not problem and len(text) - position + len(self._tail) >= _LENGTH_MAX:
             problem, place = f"a document is longer than the limit of {_LENGTH_MAX >> 20} MiB", position
         if documents:
             yield documents
@@ -92,7 +103,7 @@ class _Splitter:
             raise ValueError(f"line {number}: invalid JSON: {problem}")
         self._first_line += text.count("\n", 0, position)
         self._pieces = [text[position:]]
-        self._length = self._unfinished_length = len(text) - position
+        self._length = self._unfinished_length = len(text) - position + len(self._tail)
 
     def _check_end(self, text: str, end: int) -> None:
         """Raise JSONDecodeError unless a number or literal ends at a space: `2026-12-24` is not three documents."""

@@ -247,8 +247,7 @@ class _Load:
                 report(f"the input is read as with {' '.join(added)}. To send each line as it is: --allow input-format")
             parser.layout = layout
         self.sender.noun = parser.noun
-        lines = split_lines(chain(head, chunks))
-        yield from split_documents(lines) if parser.layout.has_documents else lines
+        yield from (split_documents if parser.layout.has_documents else split_lines)(chain(head, chunks))
 
     def _can_fail_later(self) -> bool:
         """Return whether later lines can show what the first ones do not. For plain values, a second pass is waste."""
