@@ -59,6 +59,8 @@ def test_lines_become_records_and_back(cluster: Cluster, tool) -> None:
     part = ["--partition", "0", "--offset", "1", "--max-messages", "2"]
     assert tool("kafka-console-consumer", "--topic", "lines", *part)[1] == "two\n\n"
     assert tool("kafka-console-consumer", "--topic", "lines", "--timeout-ms", "200")[:2] == (0, "")
+    unlimited = "--from-beginning", "--max-messages", "-1", "--timeout-ms", "1000"
+    assert tool("kafka-console-consumer", "--topic", "lines", *unlimited)[0] == 0
 
 
 def test_client_properties_take_effect_or_are_refused(cluster, tool):

@@ -82,7 +82,8 @@ def test_configs(tool) -> None:
     changes = "retention.ms=7,cleanup.policy=[compact,delete]"
     done = "Completed updating config for topic configured.\n"
     assert tool("kafka-configs", "--alter", *entity, "--add-config", changes) == (0, done, "")
-    assert tool("kafka-configs", "--alter", "--topic", "configured", "--delete-config", "retention.ms") == (0, done, "")
+    deleted = "--delete-config", "retention.ms", "--delete-config", "flush.ms"
+    assert tool("kafka-configs", "--alter", "--topic", "configured", *deleted) == (0, done, "")
     status, out, _ = tool("kafka-configs", "--describe", *entity)
     title, row = out.splitlines()
     assert (status, title) == (0, "Dynamic configs for topic configured are:")

@@ -47,7 +47,7 @@ OPTIONS: Final = {
     "all": (None, "with --describe: all settings, with defaults"),
     "add-config": ("LIST", "settings to add, as in key=value,key=[value1,value2] or SCRAM-SHA-512=[password=secret]"),
     "add-config-file": ("FILE", "a properties file with settings to add"),
-    "delete-config": ("LIST", "settings to reset, separated by commas"),
+    "delete-config": ("LIST...", "settings to reset, separated by commas"),
     "force": (None, "has no effect"),
 }
 _RESOURCE_TYPES: Final = {"topics": TOPIC, "brokers": BROKER, "groups": GROUP}
@@ -124,7 +124,7 @@ def _entities(args: argparse.Namespace) -> Entities:
 
 def _changes(args: argparse.Namespace) -> tuple[dict[str, str], list[str]]:
     """Return the configs to add and the names of the configs to delete."""
-    if args.add_config is None and args.add_config_file is None and args.delete_config is None:
+    if args.add_config is None and args.add_config_file is None and not args.delete_config:
         raise ToolError(
             "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter"
         )
@@ -142,7 +142,7 @@ def _changes(args: argparse.Namespace) -> tuple[dict[str, str], list[str]]:
             )
         if entry.strip():
             added[key.strip()] = re.sub(r"^\[(.*)\]$", r"\1", value.strip())
-    deleted = [key.strip() for key in (args.delete_config or "").split(",") if key.strip()]
+    deleted = [key.strip() for key in ",".join(args.delete_config).split(",") if key.strip()]
     for name, equals, _ in (key.partition("=") for key in deleted):
         if equals:  # Kafka's tool passes it on too
             report(f"--delete-config takes names without values, so {name} is not deleted")

@@ -28,7 +28,7 @@ _AS_THEY_ARE: Final = ("StringDeserializer", "ByteArrayDeserializer")
 def check_print_options(parser: ToolParser, args: argparse.Namespace) -> None:
     for option in ("max_messages", "timeout_ms"):
         text = getattr(args, option)
-        if text is not None and not text.isdecimal():
+        if text is not None and not text.removeprefix("-").isdecimal():
             parser.error(f"Cannot parse argument '{text}' of option {option.replace('_', '-')}")
     if args.formatter is not None and args.formatter.rpartition(".")[2] != "DefaultMessageFormatter":
         parser.error(f"--formatter {args.formatter} is not supported, only DefaultMessageFormatter")
@@ -44,8 +44,9 @@ def text_properties(args: argparse.Namespace) -> dict[str, str]:
 
 
 def printer_of(args: argparse.Namespace, text: Callable[[Consumed], bytes]) -> RecordPrinter:
-    limit = int(args.max_messages) if args.max_messages else None
-    return RecordPrinter(text, limit, int(args.timeout_ms) / 1000 if args.timeout_ms else None)
+    """Return the printer. As in Kafka, -1 means no limit on the records, and a negative timeout means none."""
+    limit, timeout_ms = int(args.max_messages or -1), int(args.timeout_ms or -1)
+    return RecordPrinter(text, None if limit == -1 else max(limit, 0), None if timeout_ms < 0 else timeout_ms / 1000)
 
 
 def deserializer(class_name: str) -> Callable[[bytes], bytes]:
