@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 Operation = Callable[[RestCall], "Work[Any]"]
 """A route's handler. It returns a JSON value, a (status, JSON value) pair, or a complete `Response`."""
 
+_NO_CONSUMERS: Final = ". klamm has no REST consumers: read with GET /topics/TOPIC/records, or with a Kafka client"
 _JSON: Final = "application/json"
 _CLUSTER: Final = "/v3/clusters/{cluster}"
 _TOPIC: Final = "/v3/clusters/{cluster}/topics/{topic}"
@@ -96,7 +97,8 @@ class RestApi:
         except InvalidPathError as error:
             return _failed(RestError(400, str(error)), content_type)
         if route is None:
-            return _failed(RestError(404, f"HTTP 404 Not Found: {request.path}"), content_type)
+            advice = _NO_CONSUMERS if request.path.startswith("/consumers/") else ""
+            return _failed(RestError(404, f"HTTP 404 Not Found: {request.path}{advice}"), content_type)
         if route.handler is None:
             allowed = ", ".join(route.methods)
             message = f"HTTP 405 Method Not Allowed: {request.path} supports {allowed}"

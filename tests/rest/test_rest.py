@@ -134,6 +134,7 @@ class TestVersion2:
             ("GET", "/topics/orders/partitions/2", None, {}, 40402, "Partition not found."),
             ("POST", "/topics/orders/partitions/2", {"records": [{"value": 1}]}, JSON, 40402, "Partition not found."),
             ("GET", "/other", None, {}, 404, "HTTP 404 Not Found"),
+            ("GET", "/consumers/g/instances/c/records", None, {}, 404, "klamm has no REST consumers"),
             ("DELETE", "/topics/orders", None, {}, 405, "supports GET, POST"),
             ("POST", "/topics/orders", "{", JSON, 400, "not valid JSON"),
             ("POST", "/topics/orders", b'{"records": [{"value": "\xe4"}]}', JSON, 400, "the body is not utf-8"),
