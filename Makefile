@@ -3,6 +3,7 @@
 
 PYTHON ?= python3
 VENV := .venv
+PORT := 9092
 BIN := $(VENV)/bin
 STAMP := $(VENV)/.dev-installed
 # `make test LOCK=` ignores the locked versions, and `make test UV=` installs with pip.
@@ -78,8 +79,8 @@ $(VENV)/.kerberos-installed: $(VENV)/.test-installed
 help: ## this list
 	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { printf "%-10s %s\n", $$1, $$2 }' Makefile
 
-run: $(VENV)/.installed ## a broker on 127.0.0.1:9092 with its data in ./data
-	$(BIN)/klamm start --data-dir data --port 9092
+run: $(VENV)/.installed ## a broker on 127.0.0.1:9092, or on PORT=N, with its data in ./data
+	$(BIN)/klamm start --data-dir data --port $(PORT)
 
 test: $(VENV)/.test-installed ## the quick tests
 	$(BIN)/python -m tests --tier quick --many-descriptors $(PYTEST_OPTIONS)
