@@ -1,8 +1,9 @@
 """Detects lost partition data at startup, by comparing the log directories with the metadata.
 
 A replica whose log is missing is reported to the controller as lost, so that it cannot become leader until it has
-refetched the records. If no other replica has the records, the broker refuses to start, unless the user has accepted
-the loss by creating a marker file.
+refetched the records. If no other replica is known to have all records, the partition stays offline until the log is
+restored, or until the user accepts the loss by creating a marker file. The broker then reports the replica as
+abandoned, which lets an out-of-sync replica lead.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import LOST_DIR, MIGRATING_DIR, UNASSIGNED_DIR
 from klamm.log.disk import checkpoint
 from klamm.log.disk.checkpoint import METADATA_TOPIC
+from klamm.metadata.image.partition import ABANDONED_DIR
 from klamm.metadata.storage_format import ACCEPT_LOSS, StorageError, partitions_in
 from klamm.server.replication.directory_reports import ASSIGNMENTS_PER_REQUEST_MAX, send_assignments
 from klamm.tuples import NamedTuple
@@ -83,6 +85,7 @@ class LostData:
         present = scan.present
         missing = [r for r in replicas if r.key not in present and not self._is_moved(r, scan)]
         self._had_records = {r.key for r in missing if self._had_log(r, scan)}
+        self._log_dirs.keep_log_starts(scan, self._had_records)
         if not self._markers:
             self._check_case(scan)
             self._check_metadata(scan)
@@ -93,27 +96,25 @@ class LostData:
 
         Raises StorageError if starting the broker would lose records.
         """
-        unreported = [replica for replica in self._missing() if self._is_unreported(replica)]
-        keys = {replica.key for replica in unreported}
-        while unreported:
+        replicated = [replica for replica in self._missing() if len(replica.partition.replicas) > 1]
+        keys = {replica.key for replica in replicated if not self._is_lost(replica, self._node_id)}
+        abandoned = {replica.key for replica in replicated if not self._is_awaited(replica)}
+        while unreported := self._unreported(keys, abandoned)[:ASSIGNMENTS_PER_REQUEST_MAX]:
             lost = {}
-            for replica in unreported[:ASSIGNMENTS_PER_REQUEST_MAX]:
+            for replica in unreported:
                 _, index = replica.key
-                lost[replica.topic_id, index] = LOST_DIR
+                lost[replica.topic_id, index] = ABANDONED_DIR if replica.key in abandoned else LOST_DIR
             try:
                 await send_assignments(self._broker.controller, self._node_id, lifecycle.broker_epoch, lost)
+                abandoned.difference_update(replica.key for replica in unreported)
                 await lifecycle.pause(_APPLYING_MS)
             except KafkaError as error:
                 if error.code == errors.UNSUPPORTED_VERSION:
-                    return  # this metadata.version has no directory assignments
+                    break  # this metadata.version has no directory assignments
                 log.warning("cannot report %d missing replicas to the controller, retrying: %s", len(lost), error)
                 await lifecycle.pause(_RETRY_MS)
                 await lifecycle.register_if_replaced(error)
-            unreported = [
-                replica for replica in self._missing() if replica.key in keys and self._is_unreported(replica)
-            ]
-        # Refuse only the startup that reported the loss. Later, another broker may get its directory back and need this
-        # node for the quorum.
+        # Refuse only the startup that reported the loss. Later, the other partitions and the quorum may need this node.
         self._check_last_copies([replica for replica in self._missing() if replica.key in keys] if keys else [])
 
     def settle(self) -> None:
@@ -126,25 +127,25 @@ class LostData:
         fetched, offline, empty = [], [], []
         for replica in list(self._missing()):
             is_known = replica.key in self._had_records
-            if not self._is_last(replica):
-                if is_known:
-                    fetched.append(replica.key)
-            elif is_known and not self._markers:
+            is_last = self._is_last(replica)
+            if is_last and self._is_awaited(replica):
                 offline.append(replica.key)
-            else:
+            elif is_last and self._are_others_lost(replica, replica.partition.replicas):
                 if is_known and replica.key not in self._log_dirs.futures:
                     empty.append(replica.key)
                 if self._is_lost(replica, self._node_id):  # otherwise `Replicas` would wait for a leader
                     topic, index = replica.key
                     self._log_dirs.create(topic, index, replica.topic_id, settings.log_config(image, topic))
+            elif is_known:
+                fetched.append(replica.key)
         if fetched:
             log.warning("%s: missing on this node, and will be refetched when another replica leads", _names(fetched))
         if empty:
             log.warning("%s: missing on every broker, and empty from now on", _names(empty))
         if offline:
             log.error(
-                "%s: missing on every broker, and offline until one has its directory back. To go on with empty "
-                "partitions, %s",
+                "%s: offline until this node has its directory back, because no other broker is known to have all "
+                "records. To go on without the missing records, %s",
                 *(_names(offline), self._how_to_accept()),
             )
 
@@ -202,27 +203,48 @@ class LostData:
     def _is_lost(self, replica: _Replica, broker_id: int) -> bool:
         return replica.partition.directory(broker_id) == LOST_DIR
 
-    def _is_unreported(self, replica: _Replica) -> bool:
-        return len(replica.partition.replicas) > 1 and not self._is_lost(replica, self._node_id)
+    def _is_awaited(self, replica: _Replica) -> bool:
+        """Return whether a missing replica has had a log that the user may still restore."""
+        return replica.key in self._had_records and not self._markers
+
+    def _unreported(self, lost: set[TopicPartition], abandoned: set[TopicPartition]) -> list[_Replica]:
+        """Return the missing replicas in `abandoned`, and those in `lost` that the metadata does not mark as lost."""
+        if not lost and not abandoned:
+            return []
+        return [
+            replica
+            for replica in self._missing()
+            if replica.key in abandoned or (replica.key in lost and not self._is_lost(replica, self._node_id))
+        ]
 
     def _is_last(self, replica: _Replica) -> bool:
-        """Return whether this is the partition's last replica, because it has no others or all of them are lost."""
-        return all(other == self._node_id or self._is_lost(replica, other) for other in replica.partition.replicas)
+        """Return whether this is the last replica that is known to have had all committed records."""
+        partition = replica.partition
+        complete = (*partition.isr, *partition.elr, *partition.last_known_elr)
+        is_complete = self._node_id in complete or len(partition.replicas) == 1
+        return is_complete and self._are_others_lost(replica, [each for each in partition.replicas if each in complete])
+
+    def _are_others_lost(self, replica: _Replica, broker_ids: Sequence[int]) -> bool:
+        return all(other == self._node_id or self._is_lost(replica, other) for other in broker_ids)
 
     # -- refusals --
 
     def _check_last_copies(self, missing: Sequence[_Replica]) -> None:
-        lost = [replica for replica in missing if replica.key in self._had_records and self._is_last(replica)]
-        if not lost or self._markers:
+        lost = [replica for replica in missing if self._is_awaited(replica) and self._is_last(replica)]
+        if not lost:
             return
         paths = ", ".join(directory.path for directory in self._log_dirs.online)
         if self._is_any_directory_gone() or any(map(self._is_directory_gone, lost)):
             way_back = "If a log directory is missing, mount or restore it, and list it in log.dirs as before"
         else:
             way_back = "Put the partition directories back, with their segments"
+        if all(self._are_others_lost(replica, replica.partition.replicas) for replica in lost):
+            others, remainder = "no other broker has the records", "empty partitions"
+        else:
+            others, remainder = "the other replicas may lack records", "the records that the other replicas have"
         raise StorageError(
-            f"{_names([replica.key for replica in lost])}: not found in {paths}, and no other broker has the records. "
-            f"{way_back}. To go on with empty partitions, {self._how_to_accept()}"
+            f"{_names([replica.key for replica in lost])}: not found in {paths}, and {others}. "
+            f"{way_back}. To go on with {remainder}, {self._how_to_accept()}"
         )
 
     def _check_metadata(self, scan: DirectoryScan) -> None:

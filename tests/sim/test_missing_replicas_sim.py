@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from klamm.kproto.records import Record, build_batch
+from klamm.log.disk import checkpoint
 from klamm.runtime.entropy import SeededEntropy
 from klamm.server.formatting import format_directories
 from tests.sim import nodes
@@ -58,6 +59,27 @@ class ThreeNodes:
         for machine in self.all:
             machine.start()
 
+    def last_leader(self) -> Machine:
+        """Return the machine for which the leaderless t-0 waits."""
+        image = max((m.node.metadata.image for m in self.all if m.is_serving), key=lambda image: image.offset)
+        partition = image.topics.by_name["t"].partitions[0]
+        (node_id,) = partition.last_known_elr or partition.isr
+        return self.cluster.machines[node_id]
+
+    async def start_twice(self) -> list[Machine]:
+        """Start all nodes, and then again those that refuse to start. Return these."""
+        for machine in self.all:
+            machine.may_refuse = True
+        self.start()
+        await asyncio.sleep(8)
+        refusing = [machine for machine in self.all if machine.has_refused]
+        for machine in self.all:
+            machine.may_refuse = False
+        self.start()
+        await until(lambda: all(machine.is_serving for machine in self.all))
+        await asyncio.sleep(2)
+        return refusing
+
     def ends(self) -> list[int | None]:
         """The high watermarks of t-0."""
         logs = [m.node.log_dirs.get("t", 0) if m.is_serving else None for m in self.all]
@@ -87,7 +109,10 @@ def test_one_replica_keeps_the_records(lost: tuple[int, ...], is_clean: bool, le
         await end(three.all, is_clean=is_clean)
         for index in lost:
             three.all[index].disk.remove_tree(PARTITION)
-        three.start()
+        for machine in await three.start_twice():  # the metadata cannot show that the others have all records
+            await end([machine], is_clean=True)
+            machine.disk.write_atomic(f"{DATA}/klamm.accept-loss", b"")
+            machine.start()
         assert await three.settled() == [1, 1, 1]
 
     three.run(scenario)
@@ -113,7 +138,7 @@ def test_a_partition_that_no_replica_has_waits_for_the_user(is_restored: bool, l
         await until(lambda: all(machine.is_serving for machine in three.all))
         await asyncio.sleep(2)
         assert not any(machine.disk.exists(PARTITION) for machine in three.all)
-        one = three.all[1]
+        one = three.last_leader()
         await end([one], is_clean=True)
         if is_restored:
             one.disk.rename("/away", PARTITION)
@@ -121,6 +146,40 @@ def test_a_partition_that_no_replica_has_waits_for_the_user(is_restored: bool, l
             one.disk.write_atomic(f"{DATA}/klamm.accept-loss", b"")
         one.start()
         assert await three.settled() == [int(is_restored)] * 3
+
+    three.run(scenario)
+
+
+@pytest.mark.posix("its paths have no drive letter")
+@pytest.mark.parametrize("others", ["are behind", "never had it", "are restored first"])
+@pytest.mark.parametrize("levels", [None, NO_ELR], ids=str)
+def test_an_out_of_sync_replica_does_not_erase_a_restored_one(others: str, levels: Any) -> None:
+    three = ThreeNodes(levels, **{"min.insync.replicas": "1"})
+
+    async def scenario() -> None:
+        (last,) = (machine for machine in three.all if list(machine.node.broker.replicas))
+        behind = [machine for machine in three.all if machine is not last]
+        await end(behind, is_clean=True)
+        (leader,) = last.node.broker.replicas
+        now_ms = three.cluster.time_ms
+        leader.append(memoryview(bytearray(build_batch([Record(0, now_ms, b"k", b"v")]))), now_ms)
+        leader.log.increment_log_start_offset(1)
+        await end([last], is_clean=True)
+        for machine in [last] if others == "are behind" else three.all:
+            machine.disk.rename(PARTITION, "/away")
+        for machine in behind if others == "never had it" else ():
+            for name in (checkpoint.HIGH_WATERMARK, checkpoint.RECOVERY_POINT):
+                machine.disk.remove(f"{DATA}/{name}")
+        assert await three.start_twice() == [last]
+        for machine in [*behind, last] if others == "are restored first" else [last]:
+            await end([machine], is_clean=True)
+            if machine.disk.exists(PARTITION):  # an empty replacement
+                machine.disk.remove_tree(PARTITION)
+            machine.disk.rename("/away", PARTITION)
+            machine.start()
+            await asyncio.sleep(5)
+        assert await three.settled() == [2, 2, 2]
+        assert last.node.log_dirs.get("t", 0).log_start_offset == 1
 
     three.run(scenario)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import errno
 import logging
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
@@ -138,6 +138,7 @@ class LogDirs(Directories):
         """The future logs of partitions that are moving to another directory (`future_log.py`)."""
         self.logs_in: dict[LogDir, dict[TopicPartition, PartitionLog]] = {directory: {} for directory in directories}
         """All open logs by directory, including future logs and the copies of `in_doubt` replicas."""
+        self._missing_starts: dict[LogDir, dict[TopicPartition, int]] = {}
         self.in_doubt: set[TopicPartition] = set()
         """The replicas that stay offline, because an offline directory may have a newer copy than the online ones."""
         self._deleted = DeletedPartitions(self.directories)
@@ -264,6 +265,18 @@ class LogDirs(Directories):
         for path, error in staged.commit(dispensable=others).items():
             self.previous_broker_epoch = UNKNOWN_BROKER_EPOCH
             take_offline(others[path], error)
+
+    def keep_log_starts(self, scan: DirectoryScan, missing: Container[TopicPartition]) -> None:
+        """Keep the checkpointed log start offsets of missing logs, so that restoring one revives no deleted records."""
+        for plan in scan.plans:
+            if starts := {key: offset for key, offset in plan.log_starts.items() if key in missing}:
+                self._missing_starts[plan.directory] = starts
+
+    def _drop_log_start(self, key: TopicPartition) -> None:
+        """Remove a missing log's checkpoint entry, because its replacement may belong to a new topic."""
+        for directory, starts in self._missing_starts.items():
+            if starts.pop(key, None) is not None and directory.failure is None:
+                self._recovery_point_lowered(directory, is_start_lower=True)
 
     def begin_load(
         self,
@@ -450,6 +463,7 @@ class LogDirs(Directories):
             except InconsistentTopicId as error:
                 raise KafkaError(errors.INCONSISTENT_TOPIC_ID, str(error)) from None
             return log
+        self._drop_log_start((topic, partition))
         candidates = self._candidates(topic, partition, directory_id)
         if (future := self.futures.get((topic, partition))) is not None:
             if future.topic_id == topic_id and not is_refill:
@@ -628,7 +642,8 @@ class LogDirs(Directories):
 
     def _checkpoint_offsets(self, directory: LogDir, name: str) -> dict[TopicPartition, int | None]:
         offset_of = _CHECKPOINTED[name]
-        return {key: offset_of(log) for key, log in self._all_logs(directory).items()}
+        kept = self._missing_starts.get(directory, {}) if name == checkpoint.LOG_START_OFFSET else {}
+        return {**kept, **{key: offset_of(log) for key, log in self._all_logs(directory).items()}}
 
     def _recovery_point_lowered(self, directory: LogDir, is_start_lower: bool = False) -> None:
         names = [checkpoint.LOG_START_OFFSET] if is_start_lower else []

@@ -13,7 +13,7 @@ from klamm.kproto.uuids import LOST_DIR, UNASSIGNED_DIR
 from klamm.log.log_config import is_true
 from klamm.metadata.controller.partition_change import Election, ElectionRules, PartitionTarget, change_partition
 from klamm.metadata.image.image import BROKER_RESOURCE, TOPIC_RESOURCE, MetadataImage
-from klamm.metadata.image.partition import PartitionRegistration
+from klamm.metadata.image.partition import ABANDONED_DIR, PartitionRegistration
 from klamm.metadata.image.topics import TopicImage
 
 MIN_INSYNC_REPLICAS = "min.insync.replicas"
@@ -94,7 +94,12 @@ class Leadership:
         If `directory` is LOST_DIR, the replica has lost its records, so it is removed from the eligible leader replicas
         (ELR). This differs from Kafka, which keeps such a replica in the ELR. In Kafka, the replica can therefore later
         become leader with an empty log, and make the other replicas truncate their logs.
+
+        ABANDONED_DIR is stored as LOST_DIR. It also says that the records will not come back.
         """
+        is_abandoned = directory == ABANDONED_DIR
+        if is_abandoned:
+            directory = LOST_DIR
         topic = self._state().topics.by_id[topic_id]
         partition = topic.partitions[partition_id]
         directories = list(partition.directories)
@@ -105,7 +110,7 @@ class Leadership:
         target = PartitionTarget(directories={broker_id: directory})
         if directory == LOST_DIR:
             target = target._replace(unclean_shutdown=broker_id)
-        heir = self._next_last_known_leader(partition, broker_id, directory, rules)
+        heir = self._next_last_known_leader(partition, broker_id, directory, rules, is_abandoned)
         if heir is None:
             return change_partition(partition, topic_id, partition_id, rules, target)
         if not rules.elr_enabled:
@@ -116,27 +121,37 @@ class Leadership:
         return record
 
     def _next_last_known_leader(
-        self, partition: PartitionRegistration, broker_id: int, directory: bytes, rules: ElectionRules
+        self,
+        partition: PartitionRegistration,
+        broker_id: int,
+        directory: bytes,
+        rules: ElectionRules,
+        is_abandoned: bool,
     ) -> int | None:
         """Choose a new last known leader for a leaderless partition whose last known leader has lost its log.
 
         Return the broker id of the chosen replica, or None to leave the last known leader unchanged. The partition
         stays without a leader until the chosen replica can be elected.
+
+        A replica outside the ELR may lack records, and would make a restored log drop them. So it is chosen only if the
+        lost log will not come back.
         """
         last = partition.last_known_elr if rules.elr_enabled else partition.isr
-        if partition.has_leader or len(last) != 1 or last[0] not in partition.replicas:
+        if partition.has_leader or last != (broker_id,):
             return None
-        if directory != LOST_DIR and partition.directory(last[0]) == LOST_DIR:
-            return broker_id  # all replicas were lost, and this is the first that is back
-        # Kafka's brokers report no lost replicas, only the new directory after a disk was replaced.
-        broker = self._state().cluster.brokers.get(broker_id)
-        is_replaced = broker is not None and not broker.has_online_directory(partition.directory(broker_id))
-        if last[0] != broker_id or not (directory == LOST_DIR or (is_replaced and rules.elr_enabled)):
-            return None
+        if directory != LOST_DIR:
+            # Kafka's brokers report no lost replicas, only the new directory after a disk was replaced.
+            broker = self._state().cluster.brokers[broker_id]
+            before = partition.directory(broker_id)
+            if not rules.elr_enabled or before == LOST_DIR or broker.has_online_directory(before):
+                return None
+            is_abandoned = True
         others = [
             other for other in partition.replicas if other != broker_id and partition.directory(other) != LOST_DIR
         ]
-        eligible = [other for other in others if other in partition.elr] or others
+        eligible = [other for other in others if other in partition.elr]
+        if not eligible and is_abandoned:
+            eligible = others
         return next(filter(rules.is_alive, eligible), eligible[0]) if eligible else None
 
     def after_unclean_shutdown(self, broker_id: int) -> list[PartitionChangeRecord]:

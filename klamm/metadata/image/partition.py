@@ -17,6 +17,11 @@ NO_LEADER_CHANGE = -2
 RECOVERED = 0
 RECOVERING = 1
 """Leader recovery states (KIP-704). After an unclean election, the leader is RECOVERING until it reports otherwise."""
+ABANDONED_DIR = b"klamm.abandoned."
+"""The directory that a broker reports for a lost replica whose records will not come back.
+
+klamm's controller stores LOST_DIR instead. Kafka's takes it for an offline directory.
+"""
 
 
 class PartitionRegistration(NamedTuple):

@@ -10,6 +10,7 @@ from klamm.coordinators.transactions import transaction
 from klamm.log.cleaner.txns import CleanedTransactions
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.log.producers import producer_snapshot
+from klamm.metadata.controller.leadership import Leadership
 from klamm.metadata.image import snapshot_records
 
 
@@ -50,7 +51,16 @@ def _snapshot_without_producer_ids():
     return mock.patch.object(snapshot_records, "image_records", lambda image: usual(image._replace(next_producer_id=0)))
 
 
+def _abandon_every_lost_replica():
+    usual = Leadership._next_last_known_leader
+    return mock.patch.object(Leadership, "_next_last_known_leader", lambda *arguments: usual(*arguments[:-1], True))
+
+
 BUGS = {
+    "let an out-of-sync replica replace a missing one": (
+        _abandon_every_lost_replica,
+        "is lost|but had re|out of range|instead of|committed",
+    ),
     "load a classic member as its first record has it": (
         partial(mock.patch.object, ClassicMember, "is_stored_as", lambda *_: True),
         "GroupShard.*after a replay",

@@ -1,6 +1,6 @@
 """Simulates changes between restarts: different quorum voters, and directories that go missing and come back.
 
-Startup must either preserve all data or fail. It may fail only if no broker has the records.
+Startup must either preserve all data or fail. It may fail only if no broker is known to have all records.
 """
 
 from __future__ import annotations
@@ -115,7 +115,7 @@ class MissingDirectories:
         for machine in victims:
             counts[f"missing: {self._kind}"] += 1
             self._hide(machine)
-            machine.may_refuse = len(victims) == len(cluster.brokers)
+            machine.may_refuse = len(victims) == len(cluster.brokers) or down is machines or len(victims) > 1
         before = set(_files(machines[0], ""))
         for machine in down:
             machine.start()

@@ -7,6 +7,7 @@ from contextlib import contextmanager, suppress
 from tests.sim.clients.client import RetriableFailure
 from tests.sim.faults.plans import CUT, DISK, FAILING, FREEZE, KILL, POWER, SLOW, STOP, Faults
 from tests.sim.faults.restarts import until
+from tests.sim.mixed.missing_partitions import start_without_partitions
 from tests.sim.mixed.operations.placement import move_leader
 from tests.sim.mixed.operations.table import all_partitions
 from tests.sim.mixed.worker import Worker
@@ -16,9 +17,10 @@ LEADER_CHANGE = "leader change"
 KILL_IN_DISK_WORK = "kill during disk work"
 POWER_IN_DISK_WORK = "power cut during disk work"
 DATA_LOSS = "data loss"
+MISSING_PARTITIONS = "missing partitions"
 KINDS = (
     *(STOP, KILL, POWER, FREEZE, CUT, SLOW, DISK, FAILING),
-    *(ISOLATION, LEADER_CHANGE, KILL_IN_DISK_WORK, POWER_IN_DISK_WORK, DATA_LOSS),
+    *(ISOLATION, LEADER_CHANGE, KILL_IN_DISK_WORK, POWER_IN_DISK_WORK, DATA_LOSS, MISSING_PARTITIONS),
 )
 _ENDING = (STOP, KILL, POWER, FAILING, KILL_IN_DISK_WORK, POWER_IN_DISK_WORK)
 _DISK_CHANGES = ("create", "write", "truncate", "fsync", "fsync_directory", "rename", "remove", "make_directory")
@@ -165,6 +167,23 @@ class MixedFaults(Faults):
                 machine.repair_disk(is_replaced=True)
             machine.start()
             await until(self._is_healthy)
+        self.is_losing_data = False
+
+    async def remove_partitions(self, within_ms):
+        """In some seeds, take partition directories away for one start, at a time when no other fault ends a node."""
+        world = self._world
+        draw = random.Random(f"{world.seed} removal")
+        if world.choices.is_in_memory or draw.random() > 0.25:
+            return
+        deadline_ms = self.cluster.loop.now_ms + within_ms
+        await asyncio.sleep(draw.uniform(0.1, 0.6) * within_ms / 1000)
+        while self._ending_count or self.is_losing_data:
+            if self.cluster.loop.now_ms > deadline_ms:
+                return
+            await asyncio.sleep(0.1)
+        self.is_losing_data = True
+        with world.coverage.fault(MISSING_PARTITIONS):
+            await start_without_partitions(world, draw)
         self.is_losing_data = False
 
     def _is_healthy(self):

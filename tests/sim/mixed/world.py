@@ -272,7 +272,10 @@ class MixedWorld(World):
         faults = asyncio.ensure_future(self.faults.run([each._replace(at_ms=now_ms + each.at_ms) for each in plan]))
         until_ms = now_ms + duration_ms - self.random.choice((0, 0, 1500))  # so that a fault can be the last event
         work = asyncio.ensure_future(self.guarded(self._work(until_ms)))
+        removal = asyncio.ensure_future(self.guarded(self.faults.remove_partitions(duration_ms)))
         await asyncio.sleep(duration_ms / 1000)
+        if not removal.done():
+            await removal
         faults.cancel()
         await self.faults.heal()
         self._supervisor = asyncio.ensure_future(self.guarded(self._restart_stopped()))
