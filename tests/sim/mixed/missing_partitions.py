@@ -46,6 +46,7 @@ def _hide(world, machine):
         watermarks = f"{home}/{checkpoint.HIGH_WATERMARK}"
         if not is_moving and disk.exists(watermarks) and f"\n{topic} {index} ".encode() in disk.read(watermarks):
             world.cluster.note("missing", machine.name, name)
+            world.storage.damaged.add(machine.node_id)  # without its cleaner offset, compaction looks like a gap
             disk.rename(path, f"{AWAY}-{name}")
             hidden.append(path)
     return hidden
