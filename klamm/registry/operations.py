@@ -291,6 +291,7 @@ _RESOURCE: Final = "/associations/resources/{resource}"
 OPERATIONS: Final[tuple[tuple[str, str, Callable[[Operations, RegistryCall], Result]], ...]] = (
     ("GET", "/", Operations.nothing),
     ("POST", "/", Operations.nothing),
+    ("GET", "/status/ready", Operations.nothing),  # the health check of Redpanda's registry
     ("GET", "/subjects", Operations.subjects),
     ("POST", "/subjects/{subject}", Operations.look_up),
     ("DELETE", "/subjects/{subject}", Operations.delete_subject),

@@ -230,12 +230,13 @@ class ClusterClient:
             reason = "the request has a string that is not valid Unicode" if is_bad_unicode else str(error)
             raise KafkaError(errors.INVALID_REQUEST, reason) from None
         yield
-        # A lookup lists only the brokers that have the request's listener.
-        listener = broker.config.listeners.inter_broker if api.key in (apis.METADATA, apis.FIND_COORDINATOR) else ""
+        # Responses name only the brokers and leaders that have the request's listener, and all have this one.
+        listener = broker.config.listeners.inter_broker
         context = RequestContext(api.key, version, self._client_id, "", listener, connection_id=-1, is_own=True)
         policies = NO_POLICIES
         if self._user is not None:
             context = context_of(self._user, self._client_id, api.key, version)
+            context.listener_name = listener
             policies = (broker.policies or NO_POLICIES).of(context)
         if api.key in (apis.PRODUCE, apis.FETCH):
             assert self._user is not None or is_node(self._client_id)

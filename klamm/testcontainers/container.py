@@ -221,8 +221,9 @@ class Container:
         """Begin to stop the container. Unlike `stop`, its own programs can call this."""
         self._exiting = spawn(self.stop(exit_code, restarts=restarts), f"stop the container {self.name}")
 
-    async def start_node(self, node: Node) -> None:
-        self.nodes.append(node)
+    async def start_node(self, node: Node, *, is_first: bool = False) -> None:
+        """Start a node. `is_first` keeps a restarted broker ahead of its registry in `nodes`."""
+        self.nodes.insert(0 if is_first else len(self.nodes), node)
         on_config = partial(serve_host_clients, self) if self.host.options.advertises_localhost else None
         await node.start(self.ports, partial(self.output.write, STDOUT), self.end_with_node, on_config)
         for line in tool_lines(node, self.ports.published):

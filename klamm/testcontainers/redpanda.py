@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-import ssl
 from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final
@@ -13,17 +12,8 @@ from typing import Any, Final
 from ruamel.yaml import YAML
 from ruamel.yaml.error import YAMLError
 
-from klamm.client.cluster import describe_cluster
-from klamm.client.users import set_password
-from klamm.control.node_context import NodeContext
-from klamm.http.message import Request, Response
-from klamm.http.server import HttpServer
-from klamm.kproto.errors import KafkaError
 from klamm.launch.spec import ClusterSpec, setting_texts
 from klamm.metadata.scram_keys import MECHANISMS
-from klamm.runtime.clock import SystemClock
-from klamm.runtime.network import TcpNetwork
-from klamm.runtime.steps import Work
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.listener_settings import jaas_config
@@ -34,8 +24,7 @@ from klamm.testcontainers import rpk
 from klamm.testcontainers.companions import add_listeners, start_registry
 from klamm.testcontainers.errors import Refused
 from klamm.testcontainers.image_releases import TIMESTAMPS_BEFORE_KAFKA_4
-from klamm.testcontainers.json_api import in_background, json_response
-from klamm.testcontainers.nodes import Node
+from klamm.testcontainers.redpanda_admin import AdminApi, stored_properties
 from klamm.testcontainers.shell.interpreter import Shell, Streams
 from klamm.testcontainers.shell.utilities import forever
 from klamm.testcontainers.tools import run_tool
@@ -78,14 +67,19 @@ _FILE_POLL_S: Final = 0.1
 class _Properties:
     """Redpanda's properties, with names such as `redpanda.kafka_api`. Taking one removes it from `unread`."""
 
-    def __init__(self, shell: Shell, arguments: list[str]) -> None:
+    def __init__(self, shell: Shell, arguments: list[str], cluster_properties: Mapping[str, Any]) -> None:
+        """Read the files and flags. `cluster_properties` come from `rpk cluster config set`, and override both."""
         self._shell = shell
         self.unread: dict[str, Any] = {}
         for path in (_CLUSTER_FILE, _NODE_FILE):
             if shell.container.files.real(path).exists():
                 for name, value in _yaml(path, shell.read(path)).items():
                     self._add(str(name), value, may_be_section=path == _NODE_FILE)
+        # The image's own file has `developer_mode: true`, with which rpk assumes `--mode dev-container`.
+        if self.unread.get("redpanda.developer_mode", not shell.container.files.real(_NODE_FILE).exists()):
+            arguments = ["--mode=dev-container", *arguments]
         self._add_flags(arguments)
+        self.unread |= {f"redpanda.{name}": value for name, value in cluster_properties.items()}
 
     def _add(self, name: str, value: Any, *, may_be_section: bool) -> None:
         """Add a property, or all properties of a section. A name without a section belongs to `redpanda`."""
@@ -209,6 +203,20 @@ def _kafka_settings(properties: _Properties) -> dict[str, str]:
     return setting_texts(settings | {name: ",".join(values) for name, values in lists.items()})
 
 
+def _settings_with(
+    shell: Shell, flags: list[str], cluster_properties: Mapping[str, Any]
+) -> tuple[dict[str, str], list[str]]:
+    """Return Kafka's settings with these cluster properties, and the names of those without effect. Raises Refused."""
+    properties = _Properties(shell, flags, cluster_properties)
+    settings = _kafka_settings(properties)
+    ignored = [name for name in cluster_properties if f"redpanda.{name}" in properties.unread]
+    for name, value in cluster_properties.items():
+        is_of_node = name == "node_id" or "kafka_api" in name
+        if is_of_node or (name in ignored and _is_sensitive(name, value)):
+            raise Refused(f"klamm does not support Redpanda's {name[:80]} as a cluster property")
+    return settings, ignored
+
+
 def _http_ports(properties: _Properties, name: str, default: int) -> tuple[list[int], dict[str, str]]:
     """Return the ports and the TLS settings of one of Redpanda's HTTP services."""
     listeners = properties.listeners(name, default)
@@ -280,8 +288,9 @@ async def _start(shell: Shell, flags: list[str], streams: Streams) -> int:
     user = re.fullmatch("(?:([^:]+):([^:]*)(?::(SCRAM-SHA-(?:256|512)))?)?", shell.environ.get("RP_BOOTSTRAP_USER", ""))
     if user is None:
         raise Refused("RP_BOOTSTRAP_USER must have the form NAME:PASSWORD or NAME:PASSWORD:MECHANISM")
+    data = container.files.writable_tree("/var/lib/redpanda/data")
     try:
-        properties = _Properties(shell, flags)
+        properties = _Properties(shell, flags, stored_properties(data))
         settings = _kafka_settings(properties)
         registry_ports, registry_tls = _http_ports(properties, "schema_registry.schema_registry_api", 8081)
         rest_ports, rest_tls = _http_ports(properties, "pandaproxy.pandaproxy_api", 8082)
@@ -299,72 +308,18 @@ async def _start(shell: Shell, flags: list[str], streams: Streams) -> int:
         if _is_sensitive(name, properties.unread[name]):
             raise Refused(f"klamm does not support Redpanda's {name.removeprefix('redpanda.')}")
         container.warn(f"Redpanda's {name.removeprefix('redpanda.')} has no effect")
-    data = container.files.writable_tree("/var/lib/redpanda/data")
-    node = container.broker(ClusterSpec(data_dir=str(data / "kafka"), settings=settings, rest=rest_ports[0]), {})
+    spec = ClusterSpec(data_dir=str(data / "kafka"), settings=settings, rest=rest_ports[0])
+    node = container.broker(spec, {})
     await asyncio.gather(
         container.start_node(node), start_registry(container, registry_ports[0], data / "schemas", registry_tls)
     )
+    admin = AdminApi(container, node, spec, data, partial(_settings_with, shell, flags))
     if user[1]:
-        await _create_user(node, user[1], user[2], user[3] or "SCRAM-SHA-256")
-    await _serve_admin_api(shell, node, admin_ports[0], admin_tls)
+        await admin.create_user(user[1], user[2], user[3] or "SCRAM-SHA-256")
+    await admin.serve(admin_ports[0], admin_tls)
     for ports in (registry_ports, rest_ports, admin_ports):
         await add_listeners(container, ports)
     (status,) = node.cluster.nodes().values()
     streams.err(_STARTED_LINES.format(status.serving.cluster_id).encode())
     container.set_ready()
     return await forever()
-
-
-async def _serve_admin_api(shell: Shell, node: Node, port: int, tls: Mapping[str, str]) -> None:
-    """Serve the few requests of Redpanda's Admin API that the modules and health checks send."""
-    container, context = shell.container, None
-    if "ssl.client.auth" in tls:
-        raise Refused("klamm does not support client certificates for Redpanda's Admin API")
-    if tls:
-        pem = container.files.writable("/var/lib/redpanda/admin.pem")
-        pem.write_text(f"{tls['ssl.keystore.key']}\n{tls['ssl.keystore.certificate.chain']}")
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(pem)
-
-    async def respond(request: Request) -> Response:
-        if (request.method, request.path) == ("POST", "/v1/security/users"):
-            try:
-                user = json.loads(request.body)
-                await _create_user(node, user["username"], user["password"], user["algorithm"])
-            except (AttributeError, KeyError, TypeError, ValueError, KafkaError):
-                return json_response({"message": "a user needs a username, a password and a SCRAM algorithm"}, 400)
-            return json_response({})
-        if request.path == "/v1/status/ready":
-            return json_response({"status": "ready"})
-        if request.path == rpk.HEALTH_PATH:
-            return json_response(await asyncio.to_thread(node.cluster.run_in_node, _health))
-        if request.path != "/":
-            container.warn(f"klamm does not have {request.method} {request.path} of Redpanda's Admin API")
-        return json_response({"message": "klamm does not have this part of Redpanda's Admin API"}, 404)
-
-    clock = SystemClock(asyncio.get_running_loop())
-    get_tls = None if context is None else lambda: context
-    network = TcpNetwork()
-    network.port_map = container.ports
-    server = HttpServer(network, clock, partial(in_background, respond), tls=get_tls)
-    container.resources.push_async_callback(server.close)
-    await server.start("", port)
-
-
-def _health(context: NodeContext) -> Work[dict[str, object]]:
-    cluster = yield from context.run(describe_cluster())
-    return {
-        "is_healthy": cluster.is_healthy,
-        "unhealthy_reasons": cluster.problems,
-        "controller_id": cluster.quorum.leader_id,
-        "all_nodes": [node.node_id for node in cluster.nodes],
-        "nodes_down": [node.node_id for node in cluster.unavailable],
-    }
-
-
-async def _create_user(node: Node, name: str, password: str, mechanism: str) -> None:
-    await asyncio.to_thread(node.cluster.run_in_node, _set_password, name, mechanism, password.encode())
-
-
-def _set_password(context: NodeContext, name: str, mechanism: str, password: bytes) -> Work[None]:
-    yield from context.run(set_password(name, mechanism, password, context.broker.entropy.uuid(), 4096))

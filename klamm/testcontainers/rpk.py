@@ -11,11 +11,12 @@ import json
 import sys
 import time
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import Any, Final
 
 from klamm.cli.client_access import access_from
 from klamm.cli.connecting import PAUSE_S, open_client, parse_bootstrap
 from klamm.client.blocking import Client, failure_text
+from klamm.client.configs import TOPIC, alter_configs
 from klamm.client.topics import create_topic, delete_topics, list_topics
 from klamm.kproto import errors
 from klamm.server.config.listener_settings import jaas_config
@@ -28,6 +29,7 @@ from klamm.tuples import NamedTuple
 CALL_VARIABLE: Final = "RPK_CALL"
 """The variable in which the child process gets its `Call`. Other users could read a password in a command line."""
 HEALTH_PATH: Final = "/v1/cluster/health_overview"
+CONFIG_PATH: Final = "/v1/cluster_config"
 _TIMEOUT_S: Final = 15
 _SETTINGS: Final = {
     "brokers": ("--brokers", "RPK_BROKERS", "REDPANDA_BROKERS"),
@@ -41,23 +43,25 @@ VARIABLES: Final = {variable: name for name, (_, *variables) in _SETTINGS.items(
 _FLAGS: Final = {flag: name for name, (flag, *_) in _SETTINGS.items()}
 _SHORT: Final = {
     "-p": "--partitions", "-r": "--replicas", "-c": "--topic-config", "--config": "--topic-config",
-    "-e": "--exit-when-healthy", "-w": "--watch",
+    "-e": "--exit-when-healthy", "-w": "--watch", "-s": "--set", "-d": "--delete",
 }  # fmt: skip
 _ALIASES: Final = {"cluster metadata": "cluster info", "cluster status": "cluster info", "topic ls": "topic list"}
 _COMMANDS: Final[Mapping[str, Sequence[str]]] = {
+    "cluster config set": ("--no-confirm",),
     "cluster health": ("--exit-when-healthy", "--watch"),
     "cluster info": (),
+    "topic alter-config": ("--set", "--delete", "--no-confirm"),
     "topic create": ("--partitions", "--replicas", "--topic-config", "--if-not-exists"),
     "topic delete": (),
     "topic describe": (),
-    "topic list": (),
+    "topic list": ("--format",),
 }
 """The commands and their own flags."""
 
 
 class Call(NamedTuple):
     command: str
-    topics: list[str]
+    operands: list[str]
     settings: dict[str, str]
     flags: dict[str, list[str]]
 
@@ -66,8 +70,9 @@ def parse(arguments: list[str], environ: Mapping[str, str], own_broker: str) -> 
     """Parse a command line. `own_broker` is the default address. Raises Refused."""
     if arguments and not arguments[0].startswith("-"):
         _command(arguments)  # name a missing command rather than one of its flags
-    own = ("partitions=", "replicas=", "topic-config=", "config=", "if-not-exists", "exit-when-healthy", "watch")
-    found, rest = option_list(["rpk", *arguments], "X:p:r:c:ew", *own, *(f"{flag[2:]}=" for flag in _FLAGS))
+    own = "partitions= replicas= topic-config= config= if-not-exists exit-when-healthy watch set= delete= no-confirm"
+    names = [*own.split(), "format=", *(f"{flag[2:]}=" for flag in _FLAGS)]
+    found, rest = option_list(["rpk", *arguments], "X:p:r:c:s:d:ew", *names)
     command = _command(rest)
     settings = {"brokers": own_broker, "admin.hosts": "localhost", "sasl.mechanism": "SCRAM-SHA-256", "pass": ""}
     settings |= {name: environ[variable] for variable, name in VARIABLES.items() if variable in environ}
@@ -87,11 +92,13 @@ def parse(arguments: list[str], environ: Mapping[str, str], own_broker: str) -> 
             raise Refused(f"klamm's containers cannot run `rpk {command}` with {option}")
     if "--watch" in flags and "--exit-when-healthy" not in flags:
         raise Refused("klamm's containers can run `rpk cluster health --watch` only with --exit-when-healthy")
-    return Call(command, rest[2:], settings, flags)
+    if not set(flags.get("--format", ())) <= {"json", "text"}:
+        raise Refused("klamm's containers can run `rpk topic list` only with --format json or text")
+    return Call(command, rest[len(command.split()) :], settings, flags)
 
 
 def _command(words: list[str]) -> str:
-    name = " ".join(words[:2])
+    name = " ".join(words[: 3 if words[:2] == ["cluster", "config"] else 2])
     if name not in _COMMANDS and name not in _ALIASES:
         raise Refused(f"klamm's containers cannot run `rpk {name}`: use a Kafka client instead")
     return _ALIASES.get(name, name)
@@ -101,16 +108,19 @@ def run(call: Call) -> int:
     try:
         if call.command == "cluster health":
             return _health(call)
+        if call.command == "cluster config set":
+            _set_properties(call)
+            return 0
         with _connect(call.settings) as client:
             if call.command == "cluster info":
                 _print_cluster(client)
             if call.command in ("cluster info", "topic list"):
-                _print_topics(client, call.topics)
+                _print_topics(client, call.operands, is_json=call.flags.get("--format", [])[-1:] == ["json"])
                 return 0
-            if not call.topics:
+            if not call.operands:
                 raise ValueError("requires at least 1 topic")
             if call.command == "topic describe":
-                _print_summaries(client, call.topics)
+                _print_summaries(client, call.operands)
                 return 0
             return _change_topics(client, call)
     except (errors.KafkaError, errors.ProtocolError, http.client.HTTPException, OSError, ValueError) as error:
@@ -137,16 +147,39 @@ def _connect(settings: Mapping[str, str]) -> Client:
     return open_client(parse_bootstrap(_with_ports(settings["brokers"], 9092)), access_from(login), _TIMEOUT_S, "rpk")
 
 
-def _health(call: Call) -> int:
-    """Ask the Admin API, as rpk does. So the check needs no login for Kafka's API."""
+def _ask_admin_api(call: Call, method: str, path: str, body: object = None) -> Any:
+    """Ask the Admin API, as rpk does. That needs no login for Kafka's API."""
     address = parse_bootstrap(_with_ports(call.settings["admin.hosts"], 9644))[0]
+    with contextlib.closing(http.client.HTTPConnection(*real_address(*address), timeout=_TIMEOUT_S)) as connection:
+        connection.request(method, path, None if body is None else json.dumps(body, default=str))
+        response = connection.getresponse()
+        if response.status != 200:
+            reason = response.read(500).decode(errors="replace").strip()
+            raise ValueError(f"the Admin API has responded with status {response.status}: {reason}")
+        return json.load(response)
+
+
+def _set_properties(call: Call) -> None:
+    """Set cluster properties, which are given as `NAME VALUE`, or each as `NAME=VALUE`. The values are YAML."""
+    from ruamel.yaml import YAML
+    from ruamel.yaml.error import YAMLError
+
+    words = call.operands
+    if len(words) == 2 and "=" not in words[0]:
+        words = ["=".join(words)]
+    if not words or not all("=" in word for word in words):
+        raise ValueError("requires NAME VALUE or NAME=VALUE")
+    try:
+        values = {name: YAML(typ="safe", pure=True).load(text) for name, text in (word.split("=", 1) for word in words)}
+    except YAMLError:
+        raise ValueError("a value is not valid YAML") from None
+    _ask_admin_api(call, "PUT", CONFIG_PATH, {"upsert": values, "remove": []})
+    print("Successfully updated configuration.")
+
+
+def _health(call: Call) -> int:
     while True:
-        with contextlib.closing(http.client.HTTPConnection(*real_address(*address), timeout=_TIMEOUT_S)) as connection:
-            connection.request("GET", HEALTH_PATH)
-            response = connection.getresponse()
-            if response.status != 200:
-                raise ValueError(f"the Admin API has responded with status {response.status}")
-            health = json.load(response)
+        health = _ask_admin_api(call, "GET", HEALTH_PATH)
         if health["is_healthy"] or "--exit-when-healthy" not in call.flags:
             break
         time.sleep(PAUSE_S)
@@ -172,10 +205,14 @@ def _print_cluster(client: Client) -> None:
     print("\nTOPICS\n======")
 
 
-def _print_topics(client: Client, names: list[str]) -> None:
+def _print_topics(client: Client, names: list[str], *, is_json: bool) -> None:
     topics = [topic for topic in client.run(list_topics(names or None)) if names or not topic.is_internal]
     rows = [(topic.name, len(topic.partitions), topic.replication_factor) for topic in topics]
-    _print_table(("NAME", "PARTITIONS", "REPLICAS"), *rows)
+    if is_json:
+        objects = [dict(zip(("name", "partitions", "replicas"), row, strict=True)) for row in rows]
+        print(json.dumps(objects, separators=(",", ":")))
+    else:
+        _print_table(("NAME", "PARTITIONS", "REPLICAS"), *rows)
 
 
 def _print_summaries(client: Client, names: list[str]) -> None:
@@ -185,17 +222,21 @@ def _print_summaries(client: Client, names: list[str]) -> None:
 
 
 def _change_topics(client: Client, call: Call) -> int:
-    """Create or delete each topic, and print the results."""
+    """Create, alter or delete each topic, and print the results."""
     partitions = int(call.flags.get("--partitions", ["-1"])[-1])
     replicas = int(call.flags.get("--replicas", ["-1"])[-1])
-    entries = [entry.partition("=") for entry in call.flags.get("--topic-config", [])]
+    entries = [entry.partition("=") for entry in call.flags.get("--topic-config", []) + call.flags.get("--set", [])]
     config = [(key, value) for key, _, value in entries]
     status = 0
-    results = dict.fromkeys(call.topics, "OK")
+    results = dict.fromkeys(call.operands, "OK")
     for name in results:
         try:
             if call.command == "topic create":
                 client.run(create_topic(name, partitions=partitions, replication_factor=replicas, config=config))
+            elif call.command == "topic alter-config":
+                client.run(
+                    alter_configs(TOPIC, name, [*config, *dict.fromkeys(call.flags.get("--delete", ())).items()])
+                )
             else:
                 client.run(delete_topics([name]))
         except errors.KafkaError as error:

@@ -7,6 +7,8 @@ import urllib.request
 import pytest
 
 from compat.harness.waiting import wait_until
+from klamm.client.wire_client import WireClient
+from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from tests.testcontainers.conftest import copy, port_of
 
 REDPANDA = "docker.io/redpandadata/redpanda:v24.1.2"
@@ -164,6 +166,45 @@ def test_redpandas_usual_command_line_checks_and_setup(endpoint):
     assert "TOPIC_ALREADY_EXISTS" in sh(setup, "rpk -X brokers=panda:29092 topic create a b", 1)
     assert sh(broker, "rpk topic list") == "NAME  PARTITIONS  REPLICAS\na     3           1\nb     1           1\n"
     assert "`rpk topic consume`" in sh(broker, "rpk topic consume a -n 1", 127)
+    sh(broker, "rpk cluster health && curl -f localhost:8081/status/ready")
+    assert json.loads(sh(broker, "curl -f localhost:9644/v1/brokers"))[0]["is_alive"]
+    assert sh(broker, "rpk topic list --format json a") == '[{"name":"a","partitions":3,"replicas":1}]\n'
+    post = "curl -f -X POST -H 'Content-Type: application/vnd.schemaregistry.v1+json' panda:8081/subjects/s/versions"
+    copy(setup, "/schema.json", json.dumps({"schema": '"int"'}, indent=1))
+    assert json.loads(sh(setup, f"{post} --data @/schema.json"))["id"] == 1
+    assert json.loads(sh(setup, f"""{post} -d '{{"schema": "\\"long\\""}}'"""))["id"] == 2
+
+
+def test_redpandas_cluster_properties_take_effect_and_last_with_the_volume(endpoint):
+    def start():
+        options = {"volumes": ["panda:/var/lib/redpanda/data"], "ports": {9092: None}}
+        container = endpoint.run(REDPANDA, command="redpanda start --smp 1", **options)
+        wait_for_log(container, "Successfully started")
+        return container
+
+    def partition_counts(container, topic):
+        """Ask for a topic as a producer does, and return the partition count of each topic."""
+        with WireClient(f"127.0.0.1:{port_of(container)}") as client:
+            wanted = [MetadataRequest.MetadataRequestTopic(name=topic)]
+            client.ask(MetadataRequest(topics=wanted, allow_auto_topic_creation=True), 4, MetadataResponse)
+        return sh(container, "rpk topic list | awk 'NR>1 {print $1, $2}'").splitlines()
+
+    broker = start()
+    assert partition_counts(broker, "a") == ["a 1"]
+    sh(broker, "rpk cluster config set default_topic_partitions=3 segment_fallocation_step=4096")
+    assert b"segment_fallocation_step has no effect" in broker.logs()
+    assert partition_counts(broker, "b") == ["a 1", "b 3"]
+    assert "num.partitions" in sh(broker, "rpk cluster config set default_topic_partitions many", 1)
+    assert "oidc_url" in sh(broker, "rpk cluster config set oidc_url x", 1)
+    sh(broker, "rpk cluster config set auto_create_topics_enabled false --no-confirm && curl -f localhost:8082/topics")
+    sh(broker, "rpk topic alter-config a b --set retention.ms=5000 -s segment.ms=7000")
+    sh(broker, "rpk topic alter-config a --delete segment.ms")
+    configs = json.loads(sh(broker, "curl -f localhost:8082/topics/a"))["configs"]
+    assert (configs["retention.ms"], configs["segment.ms"]) == ("5000", "604800000")
+    broker.stop()
+    broker = start()
+    assert partition_counts(broker, "c") == ["a 1", "b 3"]
+    sh(broker, "rpk cluster health")
 
 
 def test_rpk_needs_a_login_only_for_kafkas_api(endpoint):

@@ -57,6 +57,8 @@ SCRIPTS = [
     "echo '\"a\":1,\"a\":2' | grep -o '\"a\"' | wc -l; seq 3 | grep -e1 -e3; echo 'H:  t' | grep -qE 'H:[[:space:]]+t'",
     "printf 'a=a\\n\\nb' > f; sed -i 's/a/&\\//' f; sed -E -e 's|(a)|\\10|g' -e 's/^/ /' f",
     "echo b,a | tr , '\\n' | sort; echo 'a b' | tr -d ' '; echo a:b | awk -F: '{print $2}'; echo a | cut -d: -f2",
+    "printf 'A B\\na b\\nc d\\n' > t; awk 'NR>1{print $2, $1}' t; awk 'NR == 2' t; awk ' NR != 2 { print $0; }' < t",
+    "dirname /a/b/ a / /a a//b ''; cd \"$(dirname \"$0\")\"",
     "printf '%-3s|%02d%%\\n' a 5; echo -n -e '\\033[0m'; date +%Y | wc -c; exit -1",
     "while true; do echo y; done | head -n 2; echo 'echo $1' | bash -s -- a; echo a | { cat; cat; }",
     "if false; then echo ${A:1:2} ${!A} $$ ~ {a..c} $((1<<2)) <(a) 4>f; declare -A M=([a]=b); [[ a =~ ^(a|b)$ ]]\n"
@@ -82,8 +84,10 @@ def test_a_script_has_the_same_result_as_in_bash(container, tmp_path, number):
 @pytest.mark.parametrize(
     ("script", "reason"),
     [
-        ("keytool -list || true", "cannot run `keytool`"),
-        ("curl -X POST localhost:1", "-X not recognized"),
+        ("keytool -list || sleep 1", "cannot run `keytool`"),
+        ("curl -T file localhost:1", "-T not recognized"),
+        ("curl -H nonsense localhost:1", "`curl` only as in"),
+        ("echo a | awk 'END {print NR}'", "`awk` only as in"),
         ("/usr/bin/python3 -c 1", "cannot run `/usr/bin/python3`"),
         ("echo '#!/usr/bin/env python3' > /p; /p", "not a shell script"),
         ("echo '/again' > /again; /again", "calls itself endlessly"),
@@ -114,6 +118,12 @@ def test_a_script_has_the_same_result_as_in_bash(container, tmp_path, number):
 def test_anything_else_is_refused_by_name(container, script, reason):
     status, output = container.exec_run(["sh", "-c", script])
     assert (status, reason in output.decode()) == (127, True), output
+
+
+def test_a_script_may_ignore_a_refusal(container):
+    result = container.exec_run(["sh", "-ec", "keytool -list || true; jq . | cat || echo $?; echo alive"])
+    assert (result.exit_code, result.output) == (0, b"127\nalive\n")
+    assert b"cannot run `jq`" in container.logs()
 
 
 def test_a_script_cannot_reach_the_files_of_this_machine(container, tmp_path):

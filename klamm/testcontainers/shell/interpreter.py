@@ -10,6 +10,7 @@ import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from functools import partial
+from itertools import zip_longest
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -219,11 +220,17 @@ class Shell:
             return 127
 
     async def _statement(self, statement: Statement, streams: Streams) -> int:
-        for pipeline in statement.pipelines:
+        for pipeline, following in zip_longest(statement.pipelines, statement.pipelines[1:]):
             if pipeline.operator == ("&&" if self.status else "||"):
                 continue
             with self._as_condition(pipeline is not statement.pipelines[-1] or pipeline.is_negated):
-                self.status = await self._pipeline(pipeline, streams)
+                try:
+                    self.status = await self._pipeline(pipeline, streams)
+                except Refused as error:
+                    if following is None or not _ignores_failure(following):
+                        raise
+                    self.container.warn(f"{error}. The script ignores that failure")
+                    self.status = 127
                 # A loop or an `if` has the status of its last command, to which `set -e` has already been applied.
                 if pipeline.commands[1:] or pipeline.commands[0].kind in ("simple", "(", "((", "[["):
                     self._apply_errexit(self.status)
@@ -507,6 +514,15 @@ def _literal(word: Word) -> str:
 
 def _assignment(word: Word) -> re.Match[str] | None:
     return None if word[0].is_quoted else ASSIGNMENT.match(word[0].text)
+
+
+def _ignores_failure(pipeline: Pipeline) -> bool:
+    """Return whether this is `|| true` or `|| echo ...`. Any other fallback may retry forever, or hide the cause."""
+    command = pipeline.commands[0]
+    is_harmless = command.kind == "simple" and any(
+        _literal(word) in ("true", ":", "echo") for word in command.words[:1]
+    )
+    return pipeline.operator == "||" and is_harmless
 
 
 def _only_checks_port(command: Command) -> bool:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import operator
+import posixpath
 import re
 from collections.abc import AsyncIterator, Mapping
 from typing import Final
@@ -18,6 +20,12 @@ _CONVERSION: Final = re.compile(r"%%|%-?[0-9]{0,3}[sd]")
 _CLASSES: Final = {"[:space:]": " \t\n\r\f\v", "[:digit:]": "0123456789"}
 _DELETION: Final = re.compile("/(.+?)/(?:,/(.+)/)?d")
 _SUBSTITUTION: Final = re.compile(r"s([/|#@,])((?:\\.|(?!\1)[^\\])+)\1((?:\\.|(?!\1)[^\\])*)\1(g?)")
+_AWK_PROGRAM: Final = re.compile(
+    r"\s*(?:NR\s*([<>]=?|[=!]=)\s*([0-9]{1,9})\s*)?(?:\{\s*print(\s+\$[0-9](?:\s*,\s*\$[0-9])*)?[\s;]*\}\s*)?"
+)
+_AWK_COMPARISONS: Final = {
+    "<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge, "==": operator.eq, "!=": operator.ne,
+}  # fmt: skip
 _CHECKS_SCRIPT: Final = "/etc/confluent/docker/ensure"
 
 
@@ -294,13 +302,30 @@ def _column(line: bytes, separator: bytes | None, number: int) -> bytes:
 
 
 async def _awk(shell: Shell, words: list[str], streams: Streams) -> int:
+    """Run a program that has a condition on the line number, prints fields, or does both."""
     given, rest = options(words, "F:")
-    match = re.fullmatch(r"\s*\{\s*print \$([1-9])\s*\}\s*", " ".join(rest))
+    program = _AWK_PROGRAM.fullmatch(rest[0]) if rest else None
     separator = given.get("-F", " ").encode()
-    if match is None or len(separator) != 1:
-        raise only(words, "awk -F: '{print $2}'")
-    async for line in _lines(streams.reader()):
-        streams.out(_column(line, None if separator == b" " else separator, int(match[1])) + b"\n")
+    if program is None or not any(program.groups()) or len(separator) != 1:
+        raise only(words, "awk -F: 'NR>1 {print $1, $2}'")
+    comparison, limit, fields = program.groups()
+    columns = [int(digit) for digit in re.findall("[0-9]", fields or "$0")]
+    at = None if separator == b" " else separator
+    number = 0
+    async for line in _lines(_input(shell, rest[1:], streams)):
+        number += 1
+        if comparison is None or _AWK_COMPARISONS[comparison](number, int(limit)):
+            streams.out(b" ".join(_column(line, at, column) if column else line for column in columns) + b"\n")
+    return 0
+
+
+async def _dirname(shell: Shell, words: list[str], streams: Streams) -> int:
+    _, paths = options(words, "")
+    if not paths:
+        raise only(words, "dirname PATH")
+    for path in paths:
+        parent = posixpath.dirname(path.rstrip("/") or path)
+        streams.out(f"{parent or '.'}\n".encode())
     return 0
 
 
@@ -317,5 +342,5 @@ async def _cut(shell: Shell, words: list[str], streams: Streams) -> int:
 
 PROGRAMS: Final[Mapping[str, Program]] = {
     program.__name__.removeprefix("_"): program
-    for program in (_echo, _printf, _seq, _cat, _head, _tail, _wc, _sort, _tr, _grep, _sed, _awk, _cut)
+    for program in (_echo, _printf, _seq, _cat, _head, _tail, _wc, _sort, _tr, _grep, _sed, _awk, _cut, _dirname)
 }
