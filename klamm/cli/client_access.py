@@ -37,9 +37,17 @@ _LIBRDKAFKA_PEM: Final = {
 }
 """librdkafka's prefix for each setting with PEM text. `.pem` follows for the text, or `.location` for a file."""
 _LIBRDKAFKA_LINE: Final = (
-    r"(?m)^[ \t]*(?:sasl\.(?:username|password|oauthbearer\.client\.secret)|ssl\.(?:ca|certificate|key)\.location)\b.*"
+    r"(?m)^[ \t]*(?:sasl\.(?:username|password|oauthbearer\.client\.secret)"
+    r"|(?:ssl\.(?:ca|certificate|key)|https\.ca)\.location)\b.*"
 )
 """The lines with librdkafka's secrets and paths, in which a backslash is no escape."""
+_KEY_PASSWORD_LINE: Final = r"(?m)^[ \t]*ssl\.key\.password\b.*"
+_LIBRDKAFKA_KEY: Final = r"(?m)^[ \t]*ssl\.(?:key\.(?:location|pem)|ca\.location)\b"
+"""The settings that show that `ssl.key.password`, which both clients have, is written for librdkafka."""
+_ALIASES: Final = {
+    "sasl.oauthbearer.client.credentials.client.id": "sasl.oauthbearer.client.id",
+    "sasl.oauthbearer.client.credentials.client.secret": "sasl.oauthbearer.client.secret",
+}
 _ONLY_JAVA: Final = (_JAAS, "ssl.keystore.type", "ssl.keystore.key", "ssl.keystore.certificate.chain")
 """The settings that show, as a trust store does, that a file is for the Java client."""
 _HASHED_NAME: Final = r"[0-9a-f]{8}\.\d+"
@@ -63,8 +71,26 @@ def read_settings(path: str | None) -> dict[str, str]:
         return {}
     from klamm.launch.settings_sources import read_properties
 
-    entries = read_properties(path, lambda text: re.sub(_LIBRDKAFKA_LINE, _with_escaped_backslashes, text))
-    return {entry.name: entry.value.strip() for entry in entries}
+    return {entry.name: entry.value.strip() for entry in read_properties(path, _without_escapes_for_librdkafka)}
+
+
+def _without_escapes_for_librdkafka(text: str) -> str:
+    if re.search(_LIBRDKAFKA_KEY, text):
+        text = re.sub(_KEY_PASSWORD_LINE, _with_escaped_backslashes, text)
+    return re.sub(_LIBRDKAFKA_LINE, _with_escaped_backslashes, text)
+
+
+def with_provided_values(settings: Mapping[str, str]) -> dict[str, str]:
+    """Replace the variables of `config.providers`, such as `${file:PATH:KEY}`. Raises ConfigError.
+
+    The result names no providers, so that a second call leaves a secret alone that looks like a variable.
+    """
+    if "config.providers" not in settings:
+        return dict(settings)
+    from klamm.launch.config_providers import ConfigProviders
+
+    providers = ConfigProviders(settings, os.environ)
+    return {name: providers.resolve(name, text) for name, text in settings.items() if name != "config.providers"}
 
 
 def _with_escaped_backslashes(line: re.Match[str]) -> str:
@@ -84,6 +110,7 @@ def access_from(settings: Mapping[str, str]) -> ClientSecurity:
         return OPEN
     from klamm.server.config.values import ConfigError  # imported late: most health checks have no settings
 
+    settings = with_provided_values(settings)
     protocol = settings.get(_PROTOCOL, "PLAINTEXT")
     if protocol.upper() not in _PROTOCOLS:
         raise ConfigError(_PROTOCOL, protocol, f"one of {', '.join(_PROTOCOLS)}")
@@ -114,9 +141,30 @@ def _store_settings(settings: Mapping[str, str]) -> StoreSettings:
         for name in ("ssl.ca.location", "ssl.ca.pem"):
             if settings.get(name, "") not in ("", "probe"):
                 _warn(f"ignored {name}, because the file has the Java client's settings: set ssl.truststore.location")
+    if not any(name.startswith("ssl.truststore.") for name in texts):
+        for key, (name, value) in _java_trust_store().items():
+            texts[key], names[key] = value, f"-D{name} in KAFKA_OPTS"
     if texts.get(_HOST_CHECK) == "none":
         texts[_HOST_CHECK] = ""
     return settings_of_client(texts)._replace(name=lambda key: names.get(key, key))
+
+
+def _java_trust_store() -> dict[str, tuple[str, str]]:
+    """Return the JVM's default trust store from KAFKA_OPTS: the system property and value for each Kafka setting."""
+    from klamm.server.config.sources.system_properties import system_properties
+
+    properties = system_properties(os.environ)
+    if properties.get("javax.net.ssl.trustStore", "NONE") == "NONE":
+        return {}
+    names = {"location": "trustStore", "password": "trustStorePassword", "type": "trustStoreType"}
+    full_names = {f"ssl.truststore.{key}": f"javax.net.ssl.{name}" for key, name in names.items()}
+    return {key: (name, properties[name]) for key, name in full_names.items() if name in properties}
+
+
+def _issuer_trust(settings: Mapping[str, str]) -> dict[str, str]:
+    """Return the login options with librdkafka's CAs for the token issuer."""
+    text = settings.get("https.ca.pem") or _pem_files("https.ca.location", settings.get("https.ca.location", ""))
+    return {"ssl.truststore.type": "PEM", "ssl.truststore.certificates": text} if text else {}
 
 
 def _pem_files(name: str, path: str) -> str:
@@ -137,7 +185,7 @@ def _pem_files(name: str, path: str) -> str:
     except OSError as error:
         text, problem = "", str(error.strerror)
     if problem:
-        instead = "; using the system's CAs" if name == "ssl.ca.location" else ""
+        instead = "; using the system's CAs" if name.endswith(".ca.location") else ""
         _warn(f"ignored {name}={path}: {problem}{instead}")
     return text
 
@@ -182,6 +230,8 @@ def login_options(settings: Mapping[str, str], mechanism: str) -> Mapping[str, s
     from klamm.server.config.values import ConfigError
     from klamm.server.security.sasl.jaas import options_of, parse_jaas, read_jaas_file
 
+    settings = with_provided_values(settings)
+    settings = {name: settings[alias] for alias, name in _ALIASES.items() if alias in settings} | settings
     if _JAAS in settings:
         try:
             return parse_jaas(settings[_JAAS])[0].options
@@ -202,6 +252,6 @@ def login_options(settings: Mapping[str, str], mechanism: str) -> Mapping[str, s
                 raise ConfigError(name, None, f"a value, because {mechanism} needs {' and '.join(names.values())}")
         pairs = (each.partition("=") for each in settings.get("sasl.oauthbearer.extensions", "").split(",") if each)
         extensions = {f"extension_{name.strip()}": value.strip() for name, _, value in pairs}
-        return {option: settings[name] for option, name in names.items()} | extensions
+        return {option: settings[name] for option, name in names.items()} | extensions | _issuer_trust(settings)
     expected = f"a login module with the options username and password, or the section {_SECTION} in {location}"
     raise ConfigError(_JAAS, None, expected)

@@ -80,11 +80,13 @@ class RegistryCall:
             return normal_subject(subject)
         return join_subject(self.context, subject)
 
-    def page(self, items: list[object]) -> list[object]:
+    def page(self, items: list[object], limit_max: int | None = None) -> list[object]:
         """Apply the parameters `offset` and `limit` to a list. Raises RegistryError if they are invalid."""
         offset, limit = self.number("offset", 0), self.number("limit", -1)
         if offset < 0:
             raise RegistryError(422, f"offset must not be negative: {offset}")
+        if limit_max is not None and not 0 < limit <= limit_max:
+            limit = limit_max
         return items[offset : offset + limit] if limit > 0 else items[offset:]
 
 

@@ -153,7 +153,8 @@ class Operations:
         )
         if call.text("ruleType"):
             matches = []  # no schema has rules
-        rows = [schema.to_json() for schema in call.page([*matches]) if isinstance(schema, StoredSchema)]
+        page = call.page([*matches], 1000)  # Confluent's schema.search.max.limit
+        rows = [schema.to_json() for schema in page if isinstance(schema, StoredSchema)]
         return Decision(RawText(compact_json(rows)))  # can be many megabytes, so encode it here, off the event loop
 
     def schema(self, call: RegistryCall) -> Result:

@@ -2,6 +2,9 @@
 
 A registry's own GUID does not serve: older registries have none, and it covers the subjects and version numbers of
 references instead of their texts. Dumps keep fingerprints, so the way they are computed must not change.
+
+A Protobuf schema has a second hash, of its normalized text. A serializer registers another text than the .proto file
+has, for example with full type names.
 """
 
 from __future__ import annotations
@@ -9,11 +12,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import quote
 
-from klamm.kproto.errors import ProtocolError
 from klamm.schemas.subjects import context_prefix
 from klamm.tuples import NamedTuple
 
@@ -28,10 +29,34 @@ _PROTOBUF_TOKEN: Final = re.compile(r"""//[^\n]*|/\*.*?\*/|("(?:[^"\\]|\\.)*+"|'
 
 def fingerprint_of(kind: str, texts: Sequence[str]) -> str:
     """Hash a schema's text, which comes first in `texts`, and the texts of all its references in any order."""
+    own, *referenced = (_without_layout(kind, text) for text in texts)
+    return _hash([kind, own, sorted(referenced)])
+
+
+def normal_fingerprint_of(text: str, referenced: Mapping[str, str]) -> str:
+    """Hash a normalized Protobuf schema with its references, or return "" if klamm cannot parse it.
+
+    Built-in files are left out, because only some serializers register them.
+    """
+    from klamm.schemas.parsed import Referenced
+    from klamm.schemas.protobuf.built_in import PATHS
+    from klamm.schemas.protobuf.kind import parse
+
+    files: list[Referenced] = []
+    try:
+        for name, other in [*referenced.items(), ("", text)]:
+            if not any(name in paths for paths in PATHS.values()):
+                files.append(Referenced(name, parse(other, [*files], False)))
+        *others, own = (file.schema.normal_text for file in files)
+    except (ValueError, RecursionError):
+        return ""
+    return _hash([own, sorted(others)])
+
+
+def _hash(value: object) -> str:
     import hashlib  # imported late: every `produce` loads this module, and few need a hash
 
-    own, *referenced = (_without_layout(kind, text) for text in texts)
-    return hashlib.sha256(json.dumps([kind, own, sorted(referenced)]).encode()).hexdigest()[:_DIGITS]
+    return hashlib.sha256(json.dumps(value).encode()).hexdigest()[:_DIGITS]
 
 
 def _without_layout(kind: str, text: str) -> str:
@@ -60,14 +85,19 @@ class Fingerprint(NamedTuple):
     digest: str
     source_id: int
     source_context: str
+    normal_digest: str = ""
+    """The second hash of a Protobuf schema. In a dump, it is the second half of `HASH`."""
 
     @staticmethod
     def parse(text: object) -> Fingerprint | None:
         matched = _FIELD.fullmatch(text) if isinstance(text, str) else None
-        return None if matched is None else Fingerprint(matched[1], int(matched[2]), matched[3] or "")
+        if matched is None:
+            return None
+        return Fingerprint(matched[1][:_DIGITS], int(matched[2]), matched[3] or "", matched[1][_DIGITS:])
 
     def __str__(self) -> str:
-        return f"{self.digest}:{self.source_id}" + (f":{self.source_context}" if self.source_context else "")
+        context = f":{self.source_context}" if self.source_context else ""
+        return f"{self.digest}{self.normal_digest}:{self.source_id}{context}"
 
     def is_for(self, choice: Mapping[str, Any]) -> bool:
         """Return whether a line's `key_schema` or `value_schema` object still names the source's schema."""
@@ -77,7 +107,8 @@ class Fingerprint(NamedTuple):
 def fingerprint_field(schemas: Schemas, schema_id: int, context: str) -> Work[str]:
     """Return a schema's fingerprint as a dump has it. Raises ValueError."""
     digest = yield from schemas.fingerprint(schema_id, context)
-    return str(Fingerprint(digest, schema_id, context.strip(":.")))
+    normal_digest = yield from schemas.fingerprint(schema_id, context, is_normal=True)
+    return str(Fingerprint(digest, schema_id, context.strip(":."), normal_digest))
 
 
 class SchemaFinder:
@@ -105,9 +136,13 @@ class SchemaFinder:
         return any(found and str(searched) == field for (searched, _), found in self._found.items())
 
     def _search(self, fingerprint: Fingerprint, subject: str) -> Work[LocalId | None]:
-        digest, source_id, context = fingerprint
+        from klamm.schemas.lookup import optional_lookup  # whoever has made `Schemas` has imported it
+
+        digest, source_id, context, normal_digest = fingerprint
+        if not self._schemas.has_registry:
+            return None
         # The source's id comes first: within one registry, a dump must give the same bytes again.
-        with suppress(ValueError):
+        with optional_lookup():
             schema = yield from self._schemas.with_id(source_id, f":.{context}:" if context else subject)
             if (yield from self._schemas.fingerprint(schema.id, schema.context)) == digest:
                 return LocalId(schema.id, schema.context)
@@ -115,16 +150,20 @@ class SchemaFinder:
         for prefix in subject, f":*:{subject}", "":
             if prefix not in self._listed:
                 self._listed[prefix] = yield from self._list(prefix)
-            if digest in self._listed[prefix]:
-                return self._listed[prefix][digest]
+            if found := self._listed[prefix].get(digest) or self._listed[prefix].get(normal_digest):
+                return found
         return None
 
     def _list(self, prefix: str) -> Work[dict[str, LocalId]]:
+        from klamm.schemas.lookup import optional_lookup
+
         rows, by_digest = [], dict[str, LocalId]()
-        with suppress(ValueError, ProtocolError):
+        with optional_lookup():
             rows = yield from self._schemas.ask(f"/schemas?subjectPrefix={quote(prefix, safe='')}")
         for row in rows:
             found = LocalId(row["id"], context_prefix(row["subject"]))
-            with suppress(ValueError, ProtocolError):  # one of its references may be deleted or forbidden
-                by_digest.setdefault((yield from self._schemas.fingerprint(found.id, found.context, row)), found)
+            with optional_lookup():  # one of its references may be deleted or forbidden
+                for is_normal in False, True:
+                    if digest := (yield from self._schemas.fingerprint(*found, row, is_normal=is_normal)):
+                        by_digest.setdefault(digest, found)
         return by_digest

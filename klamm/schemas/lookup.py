@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 from urllib.parse import quote
 
 from klamm.http.message import Request
+from klamm.kproto.errors import ProtocolError
 from klamm.kproto.varint import read_varlong, write_varint
 from klamm.runtime.steps import waited
 from klamm.schemas import kinds
@@ -47,6 +48,13 @@ _CACHED_MAX: Final = 500
 _NO_SUBJECT_RANK: Final = 3
 """Worse than any result of `_subject_rank`."""
 _CACHED_LENGTH_MAX: Final = 4_000_000
+_PAGE_MIN: Final = 10
+"""A shorter list is complete. A registry does not say whether more follows, and its page size is a setting."""
+
+
+def is_failure(status: int) -> bool:
+    """Return whether a registry's HTTP status says nothing about the request, so that a retry may succeed."""
+    return status in (408, 429) or status >= 500
 
 
 class NoSchemaError(ValueError):
@@ -55,6 +63,26 @@ class NoSchemaError(ValueError):
     def __init__(self, message: str, status: int = 404) -> None:
         super().__init__(message)
         self.status = status
+
+
+class DeniedError(ProtocolError):
+    """The registry does not let this user make the request."""
+
+
+class _UnknownPathError(NoSchemaError):
+    """The response has status 404 and no JSON, so it may come from a web server in front of the registry."""
+
+
+@contextmanager
+def optional_lookup() -> Iterator[None]:
+    """Skip the rest of a block if the registry lacks or denies something. A failure of the registry is still raised."""
+    try:
+        yield
+    except (DeniedError, _UnknownPathError):
+        pass
+    except ValueError as error:
+        if isinstance(error, NoSchemaError) and is_failure(error.status):
+            raise
 
 
 class Schema(NamedTuple):
@@ -149,7 +177,8 @@ class Schemas:
         """
         self._responses: dict[tuple[str, bytes], tuple[int, Any]] = {}
         self._found: dict[tuple[int, str], Schema] = {}
-        self._fingerprints: dict[tuple[int, str], str] = {}
+        self._guids: dict[object, tuple[int, str]] = {}
+        self._fingerprints: dict[tuple[int, str, bool], str] = {}
         self._step_items = 0
         self.plain_forms: Mapping[str, Form] = {}
         """For "key" and "value", the form of Protobuf data that has no schema id."""
@@ -163,6 +192,10 @@ class Schemas:
         schemas = Schemas(self._registry, self._runtime)
         schemas._compiled, schemas.plain_forms = self._compiled, self.plain_forms
         return schemas
+
+    def forget_responses(self) -> None:
+        """Forget what any registration can change, such as lists and unknown ids. Keep the schemas of known ids."""
+        self._responses.clear()
 
     def of_record(self, topic: str, part: str, data: bytes | None, headers: Headers = ()) -> Work[Form | None]:
         """Return the `Form` of a record's key or value, or None if it has no known schema id. Raises ValueError."""
@@ -182,8 +215,10 @@ class Schemas:
             if isinstance(name, int):
                 schema = yield from self.with_id(name, f"{topic}-{part}")
             else:
-                first, *_ = yield from self.ask(f"/schemas/guids/{name}/ids")
-                schema = yield from self.with_id(first["id"], f":{first['context']}:")
+                if name not in self._guids:
+                    first, *_ = yield from self.ask(f"/schemas/guids/{name}/ids")
+                    self._guids[name] = first["id"], f":{first['context']}:"
+                schema = yield from self.with_id(*self._guids[name])
         except NoSchemaError as error:
             if header or error.status != 404:
                 raise
@@ -211,6 +246,8 @@ class Schemas:
                     raise NoSchemaError(f"There is no schema with id {schema_id}") from None
                 raise
             codecs = yield from self.codecs_of(content, context)
+            if len(self._found) >= _CACHED_MAX:
+                self._found.clear()
             schema = self._found[schema_id, subject] = Schema(schema_id, _kind(content), context, codecs)
         return schema
 
@@ -240,22 +277,44 @@ class Schemas:
             raise ValueError(f"the schema cannot be used: {codecs}")
         return codecs
 
-    def fingerprint(self, schema_id: int, context: str, content: dict[str, Any] | None = None) -> Work[str]:
-        """Return a schema's fingerprint, and fetch its `content` unless that is given. Raises ValueError."""
-        if (schema_id, context) not in self._fingerprints:
-            from klamm.schemas.fingerprints import fingerprint_of
+    def fingerprint(
+        self, schema_id: int, context: str, content: dict[str, Any] | None = None, *, is_normal: bool = False
+    ) -> Work[str]:
+        """Return a schema's fingerprint, and fetch its `content` unless that is given. Raises ValueError.
+
+        `is_normal` selects the hash of the normalized schema, which is "" for all but Protobuf.
+        """
+        key = schema_id, context, is_normal
+        if key not in self._fingerprints:
+            from klamm.schemas.fingerprints import fingerprint_of, normal_fingerprint_of
 
             content = content or (yield from self.ask(f"/schemas/ids/{schema_id}{_in_context(context, '?')}"))
-            texts = [content["schema"], *(yield from self._referenced(content, context)).values()]
-            work = partial(fingerprint_of, _kind(content), texts)
-            self._fingerprints[schema_id, context] = yield from self.aside(work, sum(map(len, texts)))
-        return self._fingerprints[schema_id, context]
+            referenced = yield from self._referenced(content, context)
+            texts = [content["schema"], *referenced.values()]
+            if not is_normal:
+                digest = yield from self.aside(partial(fingerprint_of, _kind(content), texts), sum(map(len, texts)))
+            elif _kind(content) == "PROTOBUF":
+                digest = yield from self.on_thread(partial(normal_fingerprint_of, content["schema"], referenced))
+            else:
+                digest = ""
+            self._fingerprints[key] = digest
+        return self._fingerprints[key]
 
     def ask(self, path: str, body: dict[str, Any] | None = None, method: str = "") -> Work[Any]:
         """Send the registry a request, by default a GET or with `body` a POST, and return the response's JSON.
 
-        Responses are cached, so use a `fresh` client to change something. Raises NoSchemaError.
+        A list has all its pages. Responses are cached, so use a `fresh` client to change something. Raises
+        NoSchemaError.
         """
+        content = page = yield from self._ask_once(path, body, method)
+        while body is None and not method and isinstance(page, list) and len(page) >= _PAGE_MIN:
+            page = yield from self._ask_once(f"{path}{'&' if '?' in path else '?'}offset={len(content)}", None, "")
+            if page[:1] == content[:1]:  # this registry ignores the offset, because it has no pages
+                break
+            content = content + page
+        return content
+
+    def _ask_once(self, path: str, body: dict[str, Any] | None, method: str) -> Work[Any]:
         if self._registry is None:
             raise NoSchemaError("the Schema Registry is off; start the broker with --registry or --http", 503)
         payload = b"" if body is None else json.dumps(body).encode()
@@ -267,13 +326,11 @@ class Schemas:
             response = yield from waited(self._registry(request))
             if len(self._responses) >= _CACHED_MAX:
                 self._responses.clear()
-                self._found.clear()
             try:
                 self._responses[key] = response.status, json.loads(response.body)
             except ValueError:
-                raise NoSchemaError(
-                    f"the Schema Registry responds with status {response.status}, without JSON", 502
-                ) from None
+                kind = _UnknownPathError if response.status == 404 else NoSchemaError
+                raise kind(f"the Schema Registry responds with status {response.status}, without JSON", 502) from None
         status, content = self._responses[key]
         if status != 200:
             raise NoSchemaError(str(content.get("message") if isinstance(content, dict) else content), status)
@@ -323,15 +380,14 @@ class Schemas:
         """
         if subject.startswith(":."):
             return context_prefix(subject)
-        try:
+        contexts = []
+        with optional_lookup():  # not every registry supports contexts
             contexts = [context_prefix(f":{name}:") for name in (yield from self.ask("/contexts"))]
-        except NoSchemaError:  # not every registry supports contexts
-            return ""
         if len(contexts) <= 1:
             return ""
         ranks = [(_NO_SUBJECT_RANK, "")]
         for context in contexts:
-            with suppress(NoSchemaError):
+            with optional_lookup():
                 path = f"/schemas/ids/{schema_id}/subjects?deleted=true{_in_context(context, '&')}"
                 names = [name.removeprefix(context) for name in (yield from self.ask(path))]
                 ranks += [(_subject_rank(name, subject), context) for name in names]
@@ -363,6 +419,8 @@ class Schemas:
             try:
                 other = yield from self.ask(path)
             except NoSchemaError as error:
+                if is_failure(error.status):
+                    raise
                 raise ValueError(f"the schema refers to {subject}: {error}") from None
             inner = iter(other.get("references") or ())
             stack.append((reference["name"], other["schema"], inner, context_prefix(subject)))

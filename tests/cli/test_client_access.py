@@ -187,3 +187,39 @@ def test_librdkafkas_values_have_no_escapes(tmp_path: Path) -> None:
 def test_librdkafkas_oauth_extensions() -> None:
     settings = {f"sasl.oauthbearer.{name}": "a=1,b=2" for name in ("client.id", "client.secret", "extensions")}
     assert login_options(settings, "OAUTHBEARER").items() >= {("extension_a", "1"), ("extension_b", "2")}
+
+
+def test_librdkafkas_aliases_and_its_ca_for_the_issuer(tmp_path: Path) -> None:
+    (tmp_path / "ca.pem").write_text("PEM")
+    settings = {f"sasl.oauthbearer.client.credentials.client.{name}": name for name in ("id", "secret")}
+    options = login_options(settings | {"https.ca.location": str(tmp_path / "ca.pem")}, "OAUTHBEARER")
+    assert (options["clientId"], options["clientSecret"]) == ("id", "secret")
+    assert options["ssl.truststore.certificates"] == "PEM"
+
+
+@pytest.mark.parametrize(("other", "password"), [("ssl.key.location", "a\\tb"), ("ssl.keystore.location", "a\tb")])
+def test_the_key_password_has_escapes_only_for_java(tmp_path: Path, other: str, password: str) -> None:
+    file = librdkafka_file(tmp_path, {"ssl.key.password": "a\\tb", other: "key"})
+    assert read_settings(file)["ssl.key.password"] == password
+
+
+def test_a_java_client_with_a_config_provider_and_the_jvms_trust_store(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setenv("SECRET", "admin-secret")
+    with Cluster(secure="tls,plain") as secured:
+        (tmp_path / "usual").write_text(secured.client_properties)
+        settings = read_settings(str(tmp_path / "usual"))
+        store = {name: settings.pop(name) for name in list(settings) if name.startswith("ssl.truststore.")}
+        if "ssl.truststore.certificates" in store:
+            store["ssl.truststore.location"] = str(tmp_path / "ca.pem")
+            (tmp_path / "ca.pem").write_text(store["ssl.truststore.certificates"])
+        names = {"location": "", "password": "Password", "type": "Type"}
+        flags = (
+            f"-Djavax.net.ssl.trustStore{end}={store.get(f'ssl.truststore.{key}', '')}" for key, end in names.items()
+        )
+        monkeypatch.setenv("KAFKA_OPTS", " ".join(flags))
+        settings["sasl.jaas.config"] = settings["sasl.jaas.config"].replace("admin-secret", "${env:SECRET}")
+        settings["config.providers"] = "env"
+        settings["config.providers.env.class"] = "org.apache.kafka.common.config.provider.EnvVarConfigProvider"
+        file = librdkafka_file(tmp_path, settings)
+        done = klamm("topics", "list", "-b", secured.bootstrap_servers, "--command-config", file)
+    assert (done.status, done.err) == (0, "")

@@ -4,24 +4,31 @@ from __future__ import annotations
 
 import argparse
 import time
-from typing import Any, Final
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli.client_access import access_from, read_settings
-from klamm.cli.http_access import Url, basic, kafka_authorization, parse_url, send
+from klamm.cli.client_access import access_from, read_settings, with_provided_values
+from klamm.cli.commands.registry_transport import RegistryTransport
+from klamm.cli.http_access import Url, basic, kafka_authorization, parse_url
 from klamm.http.message import Request, Response
 from klamm.kproto.errors import ProtocolError
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.files.registering import without_schema_text
-from klamm.schemas.lookup import NoSchemaError, Schemas
+from klamm.schemas.lookup import DeniedError, NoSchemaError, Schemas, is_failure
+
+if TYPE_CHECKING:
+    import ssl
 
 _PREFIX: Final = "schema.registry."
-_UNAUTHORIZED, _FORBIDDEN, _SERVER_ERROR = 401, 403, 500
-_NOT_FOUND: Final = 404
+_UNAUTHORIZED, _FORBIDDEN, _NOT_FOUND = 401, 403, 404
 _CACHED_S: Final = 1.0
-"""How long the client caches schemas.
+"""How long the client caches what any registration can change, such as the list of contexts or an unknown id."""
+_KEPT_S_PER_WAITED_S: Final = 50
+"""Known ids are kept this many times as long as their lookups have taken, so that these cost at most 2 % of the time.
 
-The time is short, because a schema id can later be reused for another schema, or appear in a new registry context.
+An id gets another schema only if the registry is reset. That is usual for a local one, where lookups are cheap.
 """
+_KEPT_S_MAX: Final = 300
 
 
 class RegistryClient:
@@ -33,34 +40,48 @@ class RegistryClient:
     def __init__(self, urls: str, args: argparse.Namespace, agent: str = "") -> None:
         self._agent = agent
         self.command_config: str | None = args.command_config
-        self._settings = settings = read_settings(args.command_config)
+        self._settings = settings = with_provided_values(read_settings(args.command_config))
         own = {name.removeprefix(_PREFIX): text for name, text in settings.items() if name.startswith(_PREFIX)}
-        has_own_tls = any(name.startswith("ssl.") for name in own)
-        self._tls = access_from(own | {"security.protocol": "SSL"} if has_own_tls else settings).tls
-        self._timeout_s = args.timeout
-        self._urls = [self._parse(text.strip()) for text in urls.split(",")]
+        tls = _tls_of(settings, own)
+        parsed = [_parse(text.strip(), is_https=tls is not None) for text in urls.split(",")]
+        if tls is None and any(url.is_https for url in parsed):
+            tls = access_from({"security.protocol": "SSL"}).tls  # KAFKA_OPTS may name a trust store
+        self._transport = RegistryTransport(parsed, tls, args.timeout)
         user, token = ((settings | own).get(name) for name in ("basic.auth.user.info", "bearer.auth.token"))
-        user = self._urls[0].user or user
+        user = parsed[0].user or user
         self._authorization = ""
         if user:
             self._authorization = basic(user)
         elif token:
             self._authorization = f"Bearer {token}"
         self._has_own_user = bool(self._authorization)
-        self._schemas, self._since_s = Schemas(self._respond), time.monotonic()
+        self._schemas = Schemas(self._respond)
+        self._responses_since_s = self._ids_since_s = self._idle_s()
+        self._earlier_waited_s = 0.0
         if (status := self._respond(Request("GET", "/schemas/types")).status) != 200:
-            raise ValueError(f"{self._urls[0]} is not a Schema Registry: /schemas/types has the status {status}")
+            raise ValueError(f"{self.address} is not a Schema Registry: /schemas/types has the status {status}")
 
     @property
     def address(self) -> str:
         """The URL that has responded last, without credentials."""
-        return str(self._urls[0])
+        return str(self._transport.url)
 
     @property
     def schemas(self) -> Schemas:
-        if time.monotonic() - self._since_s > _CACHED_S:
-            self._schemas, self._since_s = self._schemas.fresh(), time.monotonic()
+        now_s = self._idle_s()
+        if now_s - self._responses_since_s > _CACHED_S:
+            self._responses_since_s = now_s
+            waited_s = self._transport.waited_s
+            if now_s - self._ids_since_s > min(_KEPT_S_PER_WAITED_S * (waited_s - self._earlier_waited_s), _KEPT_S_MAX):
+                self._schemas = self._schemas.fresh()
+                self._ids_since_s, self._earlier_waited_s = now_s, waited_s
+            else:
+                self._schemas.forget_responses()
         return self._schemas
+
+    def _idle_s(self) -> float:
+        """Read a clock that stands still during requests, so that slow lookups do not outdate their own results."""
+        return time.monotonic() - self._transport.waited_s
 
     def ask(self, path: str, body: dict[str, Any] | None = None, method: str = "") -> Any:
         """Send an uncached request like `Schemas.ask`, and return the response's JSON. Raises NoSchemaError."""
@@ -78,37 +99,40 @@ class RegistryClient:
                 raise
             return None
 
-    def _parse(self, text: str) -> Url:
-        if (url := parse_url(text, is_https=self._tls is not None)) is None:
-            raise ValueError(f"--registry must be a URL such as http://127.0.0.1:8081, not {text.rpartition('@')[2]!r}")
-        return url
-
     def _respond(self, request: Request) -> Response:
-        status, body = self._send(request)
+        response = self._send(request)
         # Send the Kafka credentials only after a 401, and never over plain HTTP if the broker connection is encrypted.
-        is_safe = self._urls[0].is_https or self._settings.get("security.protocol", "").upper() != "SASL_SSL"
-        if status == _UNAUTHORIZED and is_safe and not self._has_own_user:
+        is_safe = self._transport.url.is_https or self._settings.get("security.protocol", "").upper() != "SASL_SSL"
+        if response.status == _UNAUTHORIZED and is_safe and not self._has_own_user:
             self._authorization = kafka_authorization(self._settings)
-            status, body = self._send(request)
+            response = self._send(request)
+        status = response.status
         if status == _FORBIDDEN and request.path.endswith(("/contexts", "/subjects")):
             # Records can be decoded without these lists, so the caller decides.
             return Response(status, b'{"message": "the Schema Registry denies this user the list (status 403)"}')
-        if status in (_UNAUTHORIZED, _FORBIDDEN) or status >= _SERVER_ERROR:
+        if status in (_UNAUTHORIZED, _FORBIDDEN) or is_failure(status):
             hint = "; set basic.auth.user.info in the file of --command-config" if status == _UNAUTHORIZED else ""
-            reason = body[:300].decode(errors="replace").strip()
-            raise ProtocolError(f"the Schema Registry at {self._urls[0]} responds with status {status}: {reason}{hint}")
-        return Response(status, body)
+            reason = response.body[:300].decode(errors="replace").strip()
+            kind = DeniedError if status == _FORBIDDEN else ProtocolError
+            raise kind(f"the Schema Registry at {self.address} responds with status {status}: {reason}{hint}")
+        return response
 
-    def _send(self, request: Request) -> tuple[int, bytes]:
-        """Send the request to the first URL that responds. A URL that fails moves to the end of the list."""
-        target, failures = f"{request.path}?{request.query}".removesuffix("?"), []
-        for url in list(self._urls):
-            try:
-                method, body = request.method, request.body
-                return send(
-                    url, self._tls, self._timeout_s, method, target, body, self._authorization, agent=self._agent
-                )[:2]
-            except OSError as error:
-                failures.append(f"{url}: {error.strerror or error}")
-                self._urls.append(self._urls.pop(0))
-        raise OSError(f"no Schema Registry responds: {'; '.join(failures)}")
+    def _send(self, request: Request) -> Response:
+        headers = {"Content-Type": "application/json", "Authorization": self._authorization, "User-Agent": self._agent}
+        return self._transport.send(request, {name: value for name, value in headers.items() if value})
+
+
+def _parse(text: str, *, is_https: bool) -> Url:
+    if (url := parse_url(text, is_https=is_https)) is None:
+        raise ValueError(f"--registry must be a URL such as http://127.0.0.1:8081, not {text.rpartition('@')[2]!r}")
+    return url
+
+
+def _tls_of(settings: Mapping[str, str], own: Mapping[str, str]) -> ssl.SSLContext | None:
+    """Return a context for the registry's `own` TLS settings, or else for the brokers' and the system's CAs."""
+    if any(name.startswith("ssl.") for name in own):
+        return access_from({**own, "security.protocol": "SSL"}).tls
+    tls = access_from(settings).tls
+    if tls is not None and tls.check_hostname:  # without that check, anyone's public certificate would pass
+        tls.load_default_certs()
+    return tls
