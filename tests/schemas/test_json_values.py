@@ -7,6 +7,7 @@ import pytest
 
 from klamm.schemas.budget import TooMuchWorkError
 from klamm.schemas.exact_json import is_json, json_bytes, read_exact, without_spaces, write_exact
+from klamm.schemas.values import MismatchError
 from tests.schemas.converting import Converter
 
 NEWEST = {"$schema": "https://json-schema.org/draft/2020-12/schema"}
@@ -112,3 +113,30 @@ def test_an_example_has_all_properties():
     codec = Converter("JSON", {"properties": properties, "definitions": {"note": {"default": 0.5}}})
     assert codec.example() == '{"id":1,"at":"2026-01-01","kind":"a","tags":["te"],"note":0.5}'
     assert codec.write(codec.example()) == codec.example().encode()
+
+
+FOURTH = {"$schema": "http://json-schema.org/draft-04/schema#"}
+REFERENCED = {
+    "price.json": FOURTH | {"definitions": {"price": {"minimum": 0, "exclusiveMinimum": True}}},
+    "point.json": NEWEST | {"prefixItems": [{"type": "number"}], "items": False},
+    "card.json": NEWEST | {"$ref": "#/$defs/card", "$defs": {"card": {"type": "object"}}, "maxProperties": 0},
+    "names.json": NEWEST | {"propertyNames": {"maxLength": 1}},
+}
+
+
+@pytest.mark.parametrize(
+    ("reference", "valid", "invalid"),
+    [
+        ("price.json#/definitions/price", "0.5", "0"),
+        ("point.json", "[1]", '["a"]'),
+        ("card.json", "{}", '{"pin":1}'),
+        ("names.json", '{"a":1}', '{"ab":1}'),
+        (NEWEST["$schema"], '{"type":"string"}', '{"$defs":{"a":{"type":1}}}'),
+    ],
+)
+def test_a_referenced_schema_keeps_its_draft(reference, valid, invalid):
+    referenced = [(name, json.dumps(schema)) for name, schema in REFERENCED.items()]
+    codec = Converter("JSON", {"$ref": reference}, referenced)
+    assert codec.write(valid) == valid.encode()
+    with pytest.raises(MismatchError):
+        codec.write(invalid)

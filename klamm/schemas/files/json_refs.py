@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote, urlsplit
 
 from klamm.schemas.files.reference import Reference, Source
-from klamm.schemas.json_schema.node import Documents
+from klamm.schemas.json_schema.documents import Documents
 from klamm.schemas.json_schema.validation import with_foreign_references
 from klamm.schemas.json_text import read_json, write_json
 

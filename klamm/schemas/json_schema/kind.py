@@ -7,8 +7,9 @@ from functools import cached_property
 from typing import Any
 
 from klamm.schemas.json_schema.comparison import Comparison
+from klamm.schemas.json_schema.documents import Documents
 from klamm.schemas.json_schema.keywords import message
-from klamm.schemas.json_schema.node import Documents, Node, load
+from klamm.schemas.json_schema.node import Node, load
 from klamm.schemas.json_schema.validation import check, check_new
 from klamm.schemas.json_text import miscased, read_json, write_json
 from klamm.schemas.parsed import InvalidSchemaError, ParsedSchema, Referenced

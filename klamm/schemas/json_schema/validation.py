@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from importlib import import_module
 from typing import Any, Final, TypeAlias
 
-from klamm.schemas.json_schema.node import Documents
+from klamm.schemas.json_schema.documents import MAPS_OF_SCHEMAS, Documents
 from klamm.schemas.parsed import InvalidSchemaError
 
 _TYPES: Final = frozenset({"array", "boolean", "integer", "null", "number", "object", "string"})
@@ -26,7 +26,6 @@ _SCHEMAS: Final = frozenset(
     }
 )
 _LISTS_OF_SCHEMAS: Final = frozenset({"allOf", "anyOf", "oneOf", "prefixItems"})
-_MAPS_OF_SCHEMAS: Final = frozenset({"$defs", "definitions", "dependentSchemas", "patternProperties", "properties"})
 _NUMBERS: Final = frozenset({"maximum", "minimum", "multipleOf"})
 _COUNTS: Final = frozenset({"maxItems", "maxLength", "maxProperties", "minItems", "minLength", "minProperties"})
 _DEFINITIONS: Final = ("$defs", "definitions")
@@ -85,7 +84,7 @@ def check_new(tree: Any, documents: Documents) -> None:
             _check_kinds(path, schema, draft)
             waiting += _inner(path, schema)
         elif isinstance(schema.get("$ref"), str):
-            target, owner = documents.find(schema["$ref"])
+            target, owner = documents.find(schema)
             if owner is documents:
                 waiting.append(((None, schema["$ref"]), target))
         else:
@@ -129,10 +128,9 @@ def check(tree: Any, documents: Documents) -> None:
         if not isinstance(schema, dict):
             raise _invalid(path, "must be an object or a boolean")
         if "$ref" in schema:
-            reference = schema["$ref"]
-            if not isinstance(reference, str):
+            if not isinstance(schema["$ref"], str):
                 raise _invalid((path, "$ref"), "must be a string")
-            documents.find(reference)
+            documents.find(schema)
         waiting += _inner(path, schema)
         _check_values(path, schema)
 
@@ -143,7 +141,7 @@ def with_foreign_references(documents: Documents) -> Iterator[dict[str, Any]]:
     while waiting:
         path, schema = waiting.pop()
         if isinstance(schema, dict):
-            if isinstance(reference := schema.get("$ref"), str) and not documents.has(reference):
+            if isinstance(schema.get("$ref"), str) and not documents.has(schema):
                 yield schema
             waiting += _inner(path, schema)
 
@@ -160,7 +158,7 @@ def _inner(path: _Path, schema: dict[str, Any]) -> Iterator[tuple[_Path, Any]]:
             yield from (((here, str(index)), item) for index, item in enumerate(value))
         elif name == "dependencies" and isinstance(value, dict):
             yield from (((here, key), item) for key, item in value.items() if not isinstance(item, list))
-        elif name in _MAPS_OF_SCHEMAS:
+        elif name in MAPS_OF_SCHEMAS:
             if not isinstance(value, dict):
                 raise _invalid(here, "must be an object with schemas")
             yield from (((here, key), item) for key, item in value.items())

@@ -1,7 +1,7 @@
 """Serializes values for a JSON Schema. The values are plain JSON, and are validated with `jsonschema` before writing.
 
-A `$ref` can only point to schemas that are referenced in the registry. The keyword `format` is not validated, because
-the standard makes it only an annotation.
+A `$ref` can only point to schemas that are referenced in the registry, and to the drafts' metaschemas. Each of them is
+read by its own draft. The keyword `format` is not validated, because the standard makes it only an annotation.
 """
 
 from __future__ import annotations
@@ -76,16 +76,14 @@ class JsonSchemaCodec:
         tree = read_exact(text)
         root = tree if isinstance(tree, dict) else {}
         self.name = str(root.get("title") or "")
-        dialect = str(root.get("$schema")).replace("https://json-schema.org/draft-0", "http://json-schema.org/draft-0")
-        draft: Any = validators.validator_for({"$schema": dialect}, default=Draft7Validator)
-        specification = specification_with(draft.ID_OF(draft.META_SCHEMA))
+        draft = _draft_of(tree, Draft7Validator)
         others = {name: read_exact(other) for name, other in referenced.items()}
         # `jsonschema` checks unevaluatedProperties with `re`, which has no timeout, so skip it if a pattern may be
         # slow.
         ignored = "unevaluatedProperties" if _may_backtrack([tree, *others.values()]) else ""
-        resources = {name: specification.create_resource(_prepared(other, ignored)) for name, other in others.items()}
+        resources = {name: _resource(other, ignored, draft) for name, other in others.items()}
         registry: Registry[Any] = Registry(retrieve=partial(_retrieve, resources))  # type: ignore[call-arg]
-        self._root = specification.create_resource(_prepared(tree, ignored))
+        self._root = _resource(tree, ignored, draft)
         try:
             self._registry = registry.with_resources([*resources.items(), (self._root.id() or "", self._root)])
             with suppress(*_MISPLACED):
@@ -159,21 +157,33 @@ def _is_risky(pattern: str) -> bool:
         return True
 
 
-def _prepared(tree: Any, ignored: str) -> Any:
-    """Copy a schema without the keyword `ignored` and without `$schema`.
+def _draft_of(schema: Any, default: Any) -> Any:
+    """Return the validator class for the draft that a schema's `$schema` names, or `default`."""
+    if not isinstance(schema, dict) or not isinstance(url := schema.get("$schema"), str):
+        return default
+    dialect = url.replace("https://json-schema.org/draft-0", "http://json-schema.org/draft-0")
+    return validators.validator_for({"$schema": dialect}, default=default)
 
-    `$schema` is removed because it would make `jsonschema` switch to a validator that does not charge the work budget.
-    """
+
+def _resource(tree: Any, ignored: str, default_draft: Any) -> Resource[Any]:
+    draft = _draft_of(tree, default_draft)
+    return specification_with(draft.ID_OF(draft.META_SCHEMA)).create_resource(_prepared(tree, ignored, draft))
+
+
+def _prepared(tree: Any, ignored: str, draft: Any) -> Any:
+    """Copy a schema without the keyword `ignored`. Each part notes its draft, because a `$ref` can point to any."""
     if isinstance(tree, list):
-        return _List(_prepared(item, ignored) for item in tree)
+        return _List(_prepared(item, ignored, draft) for item in tree)
     if not isinstance(tree, dict):
         return tree
-    kept = {name: item for name, item in tree.items() if name != "$schema" or not isinstance(item, str)}
-    return _Object(
-        (name, item if name in ("const", "enum") else _prepared(item, ignored))
-        for name, item in kept.items()
+    draft = _draft_of(tree, draft)
+    schema = _Schema(
+        (name, item if name in ("const", "enum") else _prepared(item, ignored, draft))
+        for name, item in tree.items()
         if not ignored or name != ignored
     )
+    schema.draft = draft
+    return schema
 
 
 class _Object(dict[str, Any]):
@@ -185,6 +195,10 @@ class _Object(dict[str, Any]):
 
     def __repr__(self) -> str:
         return "{...}"
+
+
+class _Schema(_Object):
+    draft: Any
 
 
 class _List(list[Any]):
@@ -208,7 +222,7 @@ def _brief(value: Any) -> Any:
 def _counting(draft: Any) -> Any:
     keywords = draft.VALIDATORS | {name: check for name, check in _OWN_KEYWORDS.items() if name in draft.VALIDATORS}
     counted = {name: partial(_counted, name in ("type", "$ref"), check) for name, check in keywords.items()}
-    return validators.extend(draft, counted)  # type: ignore[no-untyped-call]
+    return _extended(draft, counted, _counting)
 
 
 @cache
@@ -219,7 +233,30 @@ def _for_filters(draft: Any) -> Any:
     kept |= {name: partial(_if_plain_scalar, checks[name]) for name in checks.keys() & _SCALAR_KEYWORDS}
     if "oneOf" in checks:  # a part of a value can fit several alternatives
         kept["oneOf"] = checks["anyOf"]
-    return validators.extend(draft, dict.fromkeys(checks, lambda *_: ()) | kept)  # type: ignore[no-untyped-call]
+    return _extended(draft, dict.fromkeys(checks, lambda *_: ()) | kept, _for_filters)
+
+
+def _extended(draft: Any, keywords: Mapping[str, Any], of_draft: Callable[[Any], Any]) -> Any:
+    """Return a validator class with these keywords, which hands a schema of another draft to `of_draft(other)`.
+
+    `jsonschema` itself would switch to its plain validators, which do not charge the work budget.
+    """
+    extended: Any = validators.extend(draft, keywords)  # type: ignore[no-untyped-call]
+    usual_descend = extended.descend
+
+    def class_for(schema: Any) -> Any:
+        return of_draft(schema.draft if isinstance(schema, _Schema) else _draft_of(schema, draft))
+
+    def evolve(validator: Any, schema: Any, _resolver: Any = None) -> Any:
+        return class_for(schema)(schema, _resolver=_resolver or validator._resolver)
+
+    def descend(validator: Any, instance: Any, schema: Any, *arguments: Any, **options: Any) -> Any:
+        if class_for(schema) is extended:
+            return usual_descend(validator, instance, schema, *arguments, **options)
+        return evolve(validator, schema).descend(instance, schema, *arguments, **options)
+
+    extended.evolve, extended.descend = evolve, descend
+    return extended
 
 
 def _if_plain_scalar(check: Callable[..., Any], validator: Any, wanted: Any, value: Any, schema: Any) -> Any:
