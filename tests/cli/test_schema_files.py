@@ -142,7 +142,6 @@ def test_a_type_without_a_file_comes_from_the_registry(cluster):
     [
         ({"a.avsc": record("A", b="B"), "b.avsc": record("B", a="A")}, 2, "uses itself"),
         ({"a.avsc": record("A", b="B"), "b.avsc": record("B"), "c.avsc": record("B", n="int")}, 2, "both b.avsc and c"),
-        ({"a.avsc": record("A", b="B", c=record("B"))}, 1, "klamm: Invalid schema: Undefined schema: B"),
         ({"a.avsc": record("A", b="B"), "b.avsc": record("B", é="int")}, 1, "b.avsc: Invalid schema: Illegal"),
         ({"a.json": {"$ref": "http://127.0.0.1:1/b.json"}}, 1, "is in none of the folders"),
         (

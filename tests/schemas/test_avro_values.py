@@ -214,3 +214,25 @@ def test_an_example_has_all_fields():
     codec = avro(record(price=DECIMAL, day=["null", DATE], event=EVENTS, more={"type": "array", "items": "R"}))
     assert codec.example() == '{"price":"0.00","day":"2026-01-01","event":{"Created":{"id":0}},"more":[]}'
     assert codec.read(codec.write(codec.example())) == codec.example()
+
+
+def test_two_references_may_contain_the_same_type():
+    def union_with(meta):
+        placed = record("Placed", meta=record("Meta", sender="string"))
+        referenced = [("Placed", json.dumps(placed)), ("Paid", json.dumps(record("Paid", meta=meta, cents="int")))]
+        return Converter("AVRO", ["Placed", "Paid"], referenced)
+
+    codec = union_with(record("Meta", sender="string") | {"doc": "a copy"})
+    assert codec.write('{"Paid":{"meta":{"sender":"a"},"cents":5}}') == b"\x02\x02a\x0a"
+    with pytest.raises(ValueError, match="Can't redefine: Meta"):
+        union_with(record("Meta", sender="long"))
+
+
+def test_a_type_may_be_used_before_its_definition():
+    state = {"type": "enum", "name": "State", "symbols": ["NEW", "PAID"]}
+    codec = Converter("AVRO", record("shop.Order", before=["null", "State"], now=state))
+    assert codec.write('{"before":"NEW","now":"PAID"}') == b"\x02\x00\x02"
+    for length in (300, 3000):
+        chain = [record(f"R{number}", next=f"R{number + 1}") for number in range(length)]
+        with pytest.raises(ValueError, match="nested"):
+            Converter("AVRO", [*chain, record(f"R{length}")])

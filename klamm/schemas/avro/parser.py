@@ -27,14 +27,22 @@ def parse_avro(text: str, names: dict[str, AvroSchema] | None = None, *, is_new:
     """Parse a schema that may use the types in `names`, and add its own types to `names`. Raises AvroError.
 
     With `is_new`, defaults are validated, and names and namespaces must consist of ASCII letters, digits and
-    underscores.
+    underscores. Without it, the schema may repeat the definition of a type in `names`, as two references can.
     """
     tree = _read(text)
     names = {} if names is None else names
-    count = len(names)
-    schema = _Parser(names).parse(tree, None)
+    known = list(names)
+    parser = _Parser(names, may_repeat=not is_new)
+    schema = parser.parse(tree, None)
+    if missing := next((name for name in parser.used_early if name not in names), None):
+        raise AvroError(f"Undefined schema: {missing}")
+    if parser.used_early:  # the stored text defines each type at its first use, so it can be nested more deeply
+        try:
+            _Parser({name: names[name] for name in known}).parse(_read(avro_text(schema, known)), None)
+        except RecursionError:
+            raise AvroError(f"types are nested in more than {_DEPTH_MAX} levels") from None
     if is_new:
-        _check_new(islice(names.values(), count, None))
+        _check_new(islice(names.values(), len(known), None))
     return schema
 
 
@@ -50,10 +58,9 @@ class Outline(NamedTuple):
 
 def outline_of(text: str) -> Outline:
     """Parse a schema without the types that it takes from other files. Raises AvroError."""
-    parser = _Outliner({})
+    parser = _Parser({})
     parser.parse(_read(text), None)
-    # A type that is used before its definition is a mistake, and not a type of another file.
-    return Outline(list(parser.names), [each for each in parser.undefined if parser.names.keys().isdisjoint(each)])
+    return Outline(list(parser.names), [each for each in parser.spellings if parser.names.keys().isdisjoint(each)])
 
 
 def _read(text: str) -> Any:
@@ -82,8 +89,13 @@ def _check_new(types: Iterable[AvroSchema]) -> None:
 
 
 class _Parser:
-    def __init__(self, names: dict[str, AvroSchema]) -> None:
+    def __init__(self, names: dict[str, AvroSchema], *, may_repeat: bool = False) -> None:
         self.names = names
+        self.used_early: dict[str, AvroSchema] = {}
+        """The types that were used without a definition so far. A later definition fills in the same object."""
+        self.spellings: dict[tuple[str, ...], None] = {}
+        """The possible names of each of these types."""
+        self._repeatable = set(names) if may_repeat else set()
         self._depth = 0
 
     def parse(self, tree: Any, space: str | None) -> AvroSchema:
@@ -108,7 +120,12 @@ class _Parser:
         return schema or self._undefined(name if "." in name or not space else f"{space}.{name}", name)
 
     def _undefined(self, full_name: str, written: str) -> AvroSchema:
-        raise AvroError(f"Undefined schema: {full_name}")
+        self.spellings[(full_name,) if full_name == written else (full_name, written)] = None
+        if full_name not in self.used_early:
+            schema = self.used_early[full_name] = AvroSchema("record")
+            space, _, schema.name = full_name.rpartition(".")
+            schema.space = space or None
+        return self.used_early[full_name]
 
     def _union(self, tree: list[Any], space: str | None) -> AvroSchema:
         union = AvroSchema("union")
@@ -157,12 +174,15 @@ class _Parser:
             schema.space = space or None
         if len(schema.full_name) > NAME_LENGTH_MAX:
             raise AvroError(f"the full name of a type can have up to {NAME_LENGTH_MAX} characters")
+        known = self.names.get(schema.full_name)
+        if schema.full_name in PRIMITIVES or (known is not None and schema.full_name not in self._repeatable):
+            raise AvroError(f"Can't redefine: {schema.full_name}")
+        schema = self.used_early.get(schema.full_name, schema)
+        schema.type_name = type_name
         schema.doc = _text(tree, "doc")
         for alias in _names(tree.get("aliases"), tree):
             schema.aliases.append(alias if "." in alias or not schema.space else f"{schema.space}.{alias}")
-        if schema.full_name in PRIMITIVES or schema.full_name in self.names:
-            raise AvroError(f"Can't redefine: {schema.full_name}")
-        self.names[schema.full_name] = schema
+        self.names.setdefault(schema.full_name, schema)
         reserved = _SCHEMA_PROPERTIES
         if type_name == "enum":
             reserved = reserved | {"default"}
@@ -172,7 +192,9 @@ class _Parser:
         else:
             self._read_fields(schema, tree)
         schema.props = {key: value for key, value in tree.items() if key not in reserved}
-        return schema
+        if known is not None and _layout(known, is_definition=True) != _layout(schema, is_definition=True):
+            raise AvroError(f"Can't redefine: {schema.full_name}")
+        return known or schema
 
     def _read_fields(self, schema: AvroSchema, tree: dict[str, Any]) -> None:
         rows = tree.get("fields")
@@ -201,18 +223,14 @@ class _Parser:
             schema.fields.append(field)
 
 
-class _Outliner(_Parser):
-    """A parser that collects the undefined types, and goes on with a stand-in for each."""
-
-    def __init__(self, names: dict[str, AvroSchema]) -> None:
-        super().__init__(names)
-        self.undefined: dict[tuple[str, ...], None] = {}
-
-    def _undefined(self, full_name: str, written: str) -> AvroSchema:
-        self.undefined[(full_name,) if full_name == written else (full_name, written)] = None
-        stand_in = AvroSchema("record")
-        stand_in.name = full_name
-        return stand_in
+def _layout(schema: AvroSchema, *, is_definition: bool = False) -> object:
+    """Return what decides how a type's values are written. A named type inside it counts only by its name."""
+    if schema.type_name in NAMED and not is_definition:
+        return schema.full_name
+    inner = [_layout(each) for each in (*schema.branches, schema.of) if each is not None]
+    fields = [(field.name, _layout(field.schema)) for field in schema.fields]
+    logical = [schema.props.get(name) for name in ("logicalType", "precision", "scale")]
+    return schema.type_name, inner, fields, schema.symbols, schema.size, logical
 
 
 def _read_enum(schema: AvroSchema, tree: dict[str, Any]) -> None:
