@@ -24,6 +24,7 @@ AVRO = {
     "shop/order.avsc": record("crm.Order", buyer="Customer", to=["null", "geo.Address"], tax="geo.Country"),
     "shop/people/customer.avsc": record("crm.Customer", home="geo.Address"),
     "common/postal.avsc": record("geo.Address", country=COUNTRY),
+    "shop/pom.xml": "<project/>",
     "shop/target/stale.avsc": record("crm.Customer", stale="int"),
     "shop/legacy.avsc": record("crm.Legacy", buyer=record("crm.Customer", stale="int")),
     "shop/notes.avsc": "not a schema",
@@ -216,3 +217,9 @@ def test_records_can_be_decoded_until_their_subject_is_deleted_permanently(clust
     assert "2 versions deleted permanently" in run("schemas delete orders-value --permanent")
     assert values(cluster) != [7]
     assert "not found" in run("schemas delete orders-value --permanent", 1)
+
+
+def test_avro_in_json_files_and_in_a_folder_that_is_no_build_output(cluster):
+    save({"order.json": record("Order", job="ci.build.Job"), "ci/build/job.json": record("ci.build.Job", id="long")})
+    run("produce orders -r auto --value-schema order.json", stdin='{"job": {"id": 7}}')
+    assert cluster.records("orders")[0].value[5:] == b"\x0e"

@@ -10,8 +10,21 @@ from typing import Final
 from klamm.schemas.files.text import read_schema
 from klamm.system.text_files import MIB
 
-_SKIPPED: Final = frozenset({"build", "dist", "node_modules", "out", "target", "venv"})
-"""Folders with the copies that a build has made, which may be out of date."""
+_SKIPPED: Final = frozenset({"node_modules", "venv"})
+_OUTPUT: Final = frozenset({"build", "dist", "out", "target"})
+"""Folders with the copies that a build has made, which may be out of date. They count only beside a build file."""
+_BUILD_FILES: Final = frozenset(
+    {
+        "build.gradle",
+        "build.gradle.kts",
+        "build.sbt",
+        "Makefile",
+        "package.json",
+        "pom.xml",
+        "pyproject.toml",
+        "setup.py",
+    }
+)
 _ENTRIES_MAX: Final = 20_000
 """How many files and folders are listed below one folder. A schema in the home folder must not start a long search."""
 _SEARCHED_BYTES_MAX: Final = MIB
@@ -77,4 +90,9 @@ def _levels(folder: str, extensions: tuple[str, ...]) -> Iterator[list[str]]:
                     entries += sorted((one for one in listed if not one.name.startswith(".")), key=lambda one: one.name)
         entry_count += len(entries)
         yield [os.path.normpath(one.path) for one in entries if one.name.lower().endswith(extensions) and one.is_file()]
-        folders = [one.path for one in entries if one.is_dir(follow_symlinks=False) and one.name not in _SKIPPED]
+        projects = {os.path.dirname(one.path) for one in entries if one.name in _BUILD_FILES}
+        folders = [one.path for one in entries if one.is_dir(follow_symlinks=False) and not _has_copies(one, projects)]
+
+
+def _has_copies(folder: os.DirEntry[str], projects: set[str]) -> bool:
+    return folder.name in _SKIPPED or (folder.name in _OUTPUT and os.path.dirname(folder.path) in projects)

@@ -8,7 +8,7 @@ from graphlib import CycleError, TopologicalSorter
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.schemas.files.folders import Folders
-from klamm.schemas.files.text import read_schema, unwrap
+from klamm.schemas.files.text import is_avro, read_schema, unwrap
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -65,7 +65,7 @@ class Loader:
             inner = Loader(self._included, self._last_folder)  # this loader's cache keeps the file's own text
             kind, inner._texts[os.path.realpath(path)] = wrapped
             return inner._load(kind, path)
-        return self._load(kind, path)
+        return self._load("AVRO" if kind == "JSON" and is_avro(self._text(path)) else kind, path)
 
     def _load(self, kind: str, path: str) -> LoadedSchema:
         folders = Folders([*self._included, os.path.dirname(path) or os.curdir, self._last_folder], self._text)

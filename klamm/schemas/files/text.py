@@ -20,6 +20,8 @@ _REQUEST_FIELDS: Final = ("schema", "schemaType", "references", "metadata", "rul
 _WRAPPER_FIELDS: Final = frozenset((*_REQUEST_FIELDS, "subject", "version", "id", "guid", "ts", "deleted", "type"))
 """The fields of a registry's requests and responses, and of `klamm schemas show --json`."""
 _KINDS: Final = ("AVRO", "JSON", "PROTOBUF")
+_ONLY_AVRO: Final = ("record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes")
+"""The types that JSON Schema lacks."""
 
 
 def read_schema(path: str) -> str:
@@ -34,6 +36,19 @@ def read_schema(path: str) -> str:
         if depth > _DEPTH_MAX:
             raise ValueError(f"{path} is nested too deeply: the limit is {_DEPTH_MAX:,} levels of brackets")
     return text
+
+
+def is_avro(text: str) -> bool:
+    """Return whether a text can be an Avro schema, but no JSON Schema. Many projects name their Avro files `*.json`."""
+    try:
+        content = json.loads(text)
+    except (ValueError, RecursionError):
+        return False
+    while isinstance(content, dict) and content.get("type") == "array" and isinstance(content.get("items"), dict | str):
+        content = content["items"]
+    if isinstance(content, dict):
+        return content.get("type") in _ONLY_AVRO and "$schema" not in content
+    return isinstance(content, list | str)
 
 
 def unwrap(text: str, path: str) -> tuple[str, str] | None:
