@@ -39,17 +39,18 @@ def codecs(kind: str, text: str, referenced: Sequence[tuple[str, str]]) -> dict[
 
         return {(): JsonSchemaCodec(text, dict(referenced))}
     others: list[Referenced] = []
+    if kind == "PROTOBUF":
+        from klamm.schemas.protobuf.kind import parse_for_values
+        from klamm.schemas.protobuf.values import ProtobufCodec
+
+        for name, other in referenced:
+            others.append(Referenced(name, parse_for_values(other, [*others])))
+        return {indexes: ProtobufCodec(each) for indexes, each in parse_for_values(text, others).messages().items()}
+    from klamm.schemas.avro.kind import AvroText
+    from klamm.schemas.avro.values import AvroCodec
+
     for name, other in referenced:
         others.append(Referenced(name, parse(kind, other, [*others], False)))
     schema = parse(kind, text, others, False)
-    if kind == "AVRO":
-        from klamm.schemas.avro.kind import AvroText
-        from klamm.schemas.avro.values import AvroCodec
-
-        assert isinstance(schema, AvroText)
-        return {(): AvroCodec(schema.schema)}
-    from klamm.schemas.protobuf.kind import ProtobufSchema
-    from klamm.schemas.protobuf.values import ProtobufCodec
-
-    assert isinstance(schema, ProtobufSchema)
-    return {indexes: ProtobufCodec(message) for indexes, message in schema.messages().items()}
+    assert isinstance(schema, AvroText)
+    return {(): AvroCodec(schema.schema)}

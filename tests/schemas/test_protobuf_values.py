@@ -164,3 +164,26 @@ def test_an_example_has_all_fields():
     codec = protobuf(f"oneof o {{ I i = 1; E e = 2; }} map<int32, bool> flags = 3; {G}.Timestamp at = 4; M m = 5;")
     assert codec.example() == '{"i":{"n":0},"flags":{"0":false},"at":"2026-01-01T00:00:00Z"}'
     assert codec.read(codec.write(codec.example())) == codec.example()
+
+
+EDITION = """edition = "2023"; option features.field_presence = IMPLICIT;
+message Order {
+  reserved old;
+  int32 implicit = 1;
+  int32 explicit = 2 [features.field_presence = EXPLICIT];
+  repeated int32 packed = 3;
+  repeated int32 expanded = 4 [features = {repeated_field_encoding: EXPANDED}];
+  Order inner = 5 [features.message_encoding = DELIMITED];
+  State state = 6;
+  map<string, int32> counts = 7;
+}
+enum State { NEW = 0; PAID = 1; }"""
+
+
+@pytest.mark.parametrize("schema", [EDITION, EDITION.replace("2023", "2024").replace("\nenum", "\nexport enum")])
+def test_editions_are_written_as_by_protoc(schema):
+    codec = Converter("PROTOBUF", schema)
+    fields = '"packed":[1,2],"expanded":[1,2],"inner":{"implicit":3},"state":"PAID","counts":{"a":1}'
+    data = codec.write(f'{{"implicit":0,"explicit":0,{fields}}}')
+    assert data.hex() == "10001a020102200120022b08032c30013a050a01611001"
+    assert '"state":9' in codec.read(b"\x30\x09")  # the enum is open

@@ -36,6 +36,14 @@ def parse(text: str, referenced: Sequence[Referenced], is_new: bool) -> Protobuf
     return schema
 
 
+def parse_for_values(text: str, referenced: Sequence[Referenced]) -> ProtobufSchema:
+    """Parse like `parse`, but accept editions too. The result serves only for its `messages`."""
+    if is_descriptor(text):
+        return parse(text, referenced, False)
+    others = [(item.name, item.schema.names) for item in referenced if isinstance(item.schema, ProtobufSchema)]
+    return ProtobufSchema(TypeResolver(parse_proto(text, allows_editions=True), others))
+
+
 class ProtobufSchema:
     """A parsed Protobuf schema. `descriptor` is the base64 descriptor that it was read from, if any."""
 

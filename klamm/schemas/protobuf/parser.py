@@ -1,4 +1,4 @@
-"""Parses .proto files in proto2 and proto3 syntax."""
+"""Parses .proto files in proto2 and proto3 syntax, and those with an edition for their values."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ class _OptionError(Exception):
     """An option value has balanced brackets, but is neither a valid message nor a valid list."""
 
 
-def parse_proto(text: str) -> File:
+def parse_proto(text: str, *, allows_editions: bool = False) -> File:
     """Parse a .proto file. Raises InvalidSchemaError."""
-    return _Parser(Tokens(text)).file()
+    return _Parser(Tokens(text)).file(allows_editions)
 
 
 class _Parser:
@@ -50,13 +50,15 @@ class _Parser:
         self._file = File()
         self._depth = 0
 
-    def file(self) -> File:
+    def file(self, allows_editions: bool) -> File:
         tokens, file = self._tokens, self._file
         while word := tokens.peek():
-            if tokens.accept(";"):
+            if tokens.accept(";") or self._accept_visibility():
                 continue
             if word == "edition":
-                tokens.fail("edition is not currently supported")
+                if not allows_editions:
+                    tokens.fail("edition is not currently supported")
+                self._edition()
             elif word == "syntax":
                 self._syntax()
             elif tokens.accept("package"):
@@ -99,6 +101,19 @@ class _Parser:
         self._file.syntax = syntax
         tokens.expect(";")
 
+    def _edition(self) -> None:
+        tokens = self._tokens
+        tokens.take()
+        tokens.expect("=")
+        self._file.syntax, self._file.edition = "editions", tokens.string()
+        if self._file.edition not in ("2023", "2024"):
+            tokens.fail(f"unknown edition: {self._file.edition[:20]}")
+        tokens.expect(";")
+
+    def _accept_visibility(self) -> bool:
+        """Skip the `export` or `local` of a type, which has no effect on values."""
+        return self._file.edition == "2024" and (self._tokens.accept("export") or self._tokens.accept("local"))
+
     def _message(self) -> Message:
         tokens = self._tokens
         tokens.take()
@@ -114,7 +129,7 @@ class _Parser:
 
     def _member(self, message: Message) -> None:
         tokens, word = self._tokens, self._tokens.peek()
-        if tokens.accept(";"):
+        if tokens.accept(";") or self._accept_visibility():
             return
         if word == "message":
             message.messages.append(self._message())
@@ -159,7 +174,7 @@ class _Parser:
             if label:
                 self._fault(f"a map cannot be {label}")
         else:
-            if needs_label and not label and self._file.syntax != "proto3":
+            if needs_label and not label and self._file.syntax in ("", "proto2"):
                 tokens.fail(f"unexpected label: {kind}")
             field = Field("", 0, kind, label)
         field.name = tokens.name()
@@ -225,6 +240,9 @@ class _Parser:
         while not ranges or tokens.accept(","):
             if tokens.peek()[:1] in ('"', "'"):
                 ranges.append(tokens.string())
+                continue
+            if self._file.edition and tokens.peek().isidentifier():
+                ranges.append(tokens.name())
                 continue
             start = tokens.number()
             if tokens.accept("to"):

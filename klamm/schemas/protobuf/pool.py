@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from google.protobuf import __version__ as protobuf_version
 from google.protobuf import descriptor_pb2
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.descriptor_pool import DescriptorPool
@@ -28,11 +29,14 @@ from klamm.schemas.protobuf.tree import (
     File,
     Group,
     Message,
+    Option,
     camel_case,
     entry_of,
 )
 
 _Field: Final = descriptor_pb2.FieldDescriptorProto
+_FEATURES: Final = ("field_presence", "enum_type", "repeated_field_encoding", "utf8_validation", "message_encoding")
+"""The features of editions that affect values. Edition 2024 has the same defaults for them as 2023."""
 
 
 def messages(names: TypeResolver) -> dict[tuple[int, ...], Descriptor]:
@@ -136,6 +140,11 @@ class _Writer:
     def file(self, path: str) -> descriptor_pb2.FileDescriptorProto:
         file, package = self._file, self._loader.package(self._file)
         proto = descriptor_pb2.FileDescriptorProto(name=path, syntax=file.syntax or "proto2")
+        if file.edition:
+            if [int(part) for part in protobuf_version.split(".")[:2]] < [5, 27]:
+                raise ValueError("editions need version 5.27 or later of the package protobuf")
+            proto.edition = descriptor_pb2.EDITION_2023
+            self._set_features(file.options, proto)
         if package:
             proto.package = package
         self._types(file, proto.message_type, proto.enum_type, package)
@@ -144,6 +153,10 @@ class _Writer:
         self._extends(file.extends, proto.extension, file.package)
         proto.dependency.extend(name for name in self._imports if name != path)
         return proto
+
+    def _set_features(self, options: Sequence[Option], target: Any) -> None:
+        for name, value in _features(options).items() if self._file.edition else ():
+            setattr(target.options.features, name, value)
 
     def _place(self, full_name: str, file: File) -> str:
         name = full_name.removeprefix(file.package).lstrip(".")
@@ -170,6 +183,7 @@ class _Writer:
             else:
                 target = enums.add(name=enum.name)
                 self._loader.symbols |= names
+            self._set_features(enum.options, target)
             for name, number in values.items():
                 target.value.add(name=name, number=number)
             if len(set(values.values())) < len(values):
@@ -232,11 +246,12 @@ class _Writer:
         resolved = None if field.type in SCALARS else self._find(field.type, scope)
         if resolved is None:  # a stored file can name a missing type; bytes preserve the message's data
             target.type = _Field.Type.Value(f"TYPE_{field.type if field.type in SCALARS else 'bytes'}".upper())
-        elif isinstance(resolved.type, Enum) and self._is_proto3 and resolved.file.syntax != "proto3":
+        elif isinstance(resolved.type, Enum) and self._is_proto3 and _is_closed(resolved.type, resolved.file):
             target.type = _Field.TYPE_INT32  # a field without presence cannot have a closed enum
         else:
             target.type = _Field.TYPE_ENUM if isinstance(resolved.type, Enum) else _Field.TYPE_MESSAGE
             target.type_name = self._use(resolved)
+        self._set_features(field.options, target)
         options = {option.name: option.value for option in field.options if isinstance(option.value, str)}
         is_number = target.type not in (_Field.TYPE_MESSAGE, _Field.TYPE_STRING, _Field.TYPE_BYTES)
         if "packed" in options and field.label == "repeated" and is_number:
@@ -285,6 +300,23 @@ class _Writer:
                     target.ClearField("json_name")
                     if field.label == "required":
                         target.label = _Field.LABEL_OPTIONAL
+
+
+def _features(options: Sequence[Option]) -> dict[str, object]:
+    """Return the features that options set, as in `features.enum_type = OPEN` or `features = {enum_type: OPEN}`."""
+    given: dict[str, object] = {}
+    for option in options:
+        if option.name == "features" and isinstance(option.value, dict):
+            given |= option.value
+        elif option.name.startswith("features."):
+            given[option.name.removeprefix("features.")] = option.value
+    return {name: given[name] for name in _FEATURES if name in given}
+
+
+def _is_closed(enum: Enum, file: File) -> bool:
+    if file.edition:
+        return _features([*file.options, *enum.options]).get("enum_type") == "CLOSED"
+    return file.syntax != "proto3"
 
 
 def _one_of(target: Any, name: str, fields: Sequence[descriptor_pb2.FieldDescriptorProto], taken: set[str]) -> None:

@@ -223,6 +223,8 @@ class File:
     extends: list[Extend] = field(default_factory=list)
     services: list[Service] = field(default_factory=list)
     fault: str = ""
+    edition: str = ""
+    """For example "2023", if `syntax` is "editions"."""
 
     def kept_imports(self) -> list[Import]:
         """Return the imports as Confluent's registry writes them: public ones last, and weak ones dropped."""
