@@ -36,6 +36,7 @@ _JSON_ARRAY: Final = r"""\s*\[\s*(?:[{\]]|(?:"[^"\n]*"|[\w.-]+)\s*,)"""
 """The start of an array, such as `[{` or `["a",`. A TOML table's header also starts with a bracket."""
 _SEED_START: Final = r"""(?:\s++|#.*+)*+(?:\Z|\{|\[*+\s*+["']?(?:topics|schemas|groups|allow))"""
 """The start of any seed: after comments, a JSON object or one of the TOML keys."""
+_YAML_START: Final = r"(?:\s++|#.*+)*+(?:---|- |[\w-]++:(?:\s|\Z))"
 _List: Final = list | tuple
 _TOPIC_KEYS: Final = {
     "name": str,
@@ -81,6 +82,8 @@ def _read_text(path: str) -> str:
         start = unix_lines(decode_text(first, errors="replace"))
         if re.match(_JSON_ARRAY, start):
             raise ValueError("the file is a JSON array, but records must be JSON Lines: convert it with jq -c '.[]'")
+        if re.match(_YAML_START, start):
+            raise ValueError("the file is YAML, but a seed must be TOML or JSON: convert it with yq -o json")
         if start.startswith(CSV_HEADER):
             raise ValueError("the file is a CSV export, which lacks the exact bytes: export JSON Lines instead")
         is_large = len(first) == MIB  # the parser has a better message for a small file
@@ -139,12 +142,27 @@ def parse_seed(content: Any, folder: str = "", subject: str = "the seed", *, has
         if (name := row["name"]) in topics:
             raise ValueError(f"topic {name} is declared twice")
         counts = row.get("partitions", -1), row.get("replication_factor", -1)
-        topics[name] = NewTopic(name, *counts, setting_texts(row.get("config", {})))
+        topics[name] = NewTopic(name, *counts, _settings(row.get("config", {})))
         if rows := row.get("records"):
             may_have_subject = has_registry or any(f"{name}-{part}" in subjects for part in PARTS)
             records[name] = [_record(row, index, each, may_have_subject) for index, each in enumerate(rows, 1)]
     groups, allowed = parse_groups(content.get("groups", ())), _allowed(content.get("allow", ()))
     return Seed(list(topics.values()), records, schemas, groups=groups, in_tables=set(topics), allowed=allowed)
+
+
+def _settings(table: Mapping[str, Any], prefix: str = "") -> dict[str, str]:
+    """Return a `config` table as strings. TOML reads `cleanup.policy = "compact"` as a table within a table."""
+    settings: dict[str, str] = {}
+    for name, value in table.items():
+        full_name = f"{prefix}{name}"
+        if isinstance(value, Mapping) and value:
+            added = _settings(value, f"{full_name}.")
+        else:
+            added = setting_texts({full_name: value})
+        if repeated := settings.keys() & added.keys():
+            raise ValueError(f"the setting {min(repeated)} is given twice")
+        settings |= added
+    return settings
 
 
 def _allowed(names: Sequence[Any]) -> frozenset[Kind]:
@@ -163,7 +181,7 @@ def parse_groups(rows: Sequence[Any]) -> list[NewGroup]:
             group = parse_group(row)
         else:
             _check(row, _GROUP_KEYS, f"group {number}", "name")
-            group = new_group(row["name"], row.get("type"), setting_texts(row.get("config", {})))
+            group = new_group(row["name"], row.get("type"), _settings(row.get("config", {})))
         if group.name in groups:
             raise ValueError(f"group {group.name} is declared twice")
         groups[group.name] = group

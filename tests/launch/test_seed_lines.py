@@ -60,3 +60,16 @@ def test_errors_name_the_line(tmp_path, change, options, reason):
     seed = saved(tmp_path, [ROWS[1], ROWS[0] | change])
     with pytest.raises(ClusterError, match=f"line 4.*{reason}"), Cluster(seed=seed, **options):
         pass
+
+
+def test_a_toml_seed_needs_no_quotes_around_setting_names(tmp_path):
+    path = tmp_path / "seed"
+    path.write_text('[topics.prices.config]\ncleanup.policy = ["compact", "delete"]\nmin.insync.replicas = 1\n')
+    (topic,) = read_seed(str(path)).topics
+    assert topic.config == {"cleanup.policy": "compact,delete", "min.insync.replicas": "1"}
+    path.write_text('[topics.prices.config]\nretention.ms = 1\n"retention.ms" = 2\n')
+    with pytest.raises(ValueError, match=r"retention\.ms is given twice"):
+        read_seed(str(path))
+    path.write_text("# shop\ntopics:\n  - name: prices\n")
+    with pytest.raises(ValueError, match="the file is YAML"):
+        read_seed(str(path))
