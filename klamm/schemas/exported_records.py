@@ -1,4 +1,4 @@
-"""Converts a line of the console's export, of REST's binary format or of `kcat -J` to the format of `record_json.py`.
+"""Converts a line of the console's export, REST's binary format, `kcat -J` or rpk to the format of `record_json.py`.
 
 An export shows keys, values and headers decoded. Wherever that may not give the bytes back, the field `raw` has them in
 base64. They are used unless the decoded form has been edited. For example, a binary value is exported as
@@ -28,6 +28,7 @@ CSV_HEADER: Final = "partition,offset,timestamp,key,value,headers"
 """The start of an export in CSV, which cannot be read back."""
 KCAT_START: Final = re.compile(rb'\{"topic": ?"[^"]+", ?"partition": ?\d+, ?"offset": ?\d+, ?"(tstype|ts|broker)"')
 _KCAT_FIELDS: Final = ("tstype", "ts", "broker", "payload")
+_RPK_FIELDS: Final = frozenset({"topic", "partition", "offset", "timestamp"})
 _LITERAL_KINDS: Final = ("text", "null")
 _BINARY_KINDS: Final = ("bytes", "base64", "internal")
 _WAY_OUT: Final = "edit the output of `klamm consume --json` instead"
@@ -56,7 +57,7 @@ def from_export(row: Any, parts_to_encode: Collection[str] = ()) -> Any:
         return _from_console(row, parts_to_encode)
     if "payload" in row and "offset" in row and "value" not in row:
         return _from_kcat(row)
-    return row
+    return _from_rpk(row) if _is_from_rpk(row) else row
 
 
 def source_digest(row: dict[str, Any], part: str, written: int | UUID) -> str | None:
@@ -96,6 +97,22 @@ def _from_kcat(row: dict[str, Any]) -> dict[str, Any]:
         raise ValueError('"headers" must be a list of alternating names and values in a dump of kcat')
     pairs = zip(items[::2], items[1::2], strict=True)
     return converted | {"headers": [{"name": name, "value": _kcat_data(value)} for name, value in pairs]}
+
+
+def _is_from_rpk(row: dict[str, Any]) -> bool:
+    """Return whether a line has rpk's fields. rpk leaves out an empty list of headers, and calls their name `key`."""
+    if not _RPK_FIELDS <= row.keys() <= {*_RPK_FIELDS, *PARTS, "headers"} or row.keys().isdisjoint(PARTS):
+        return False
+    if "headers" not in row:
+        return True
+    headers = row["headers"] if isinstance(row["headers"], list) else []
+    return bool(headers) and all(isinstance(each, dict) and each.keys() - {"value"} == {"key"} for each in headers)
+
+
+def _from_rpk(row: dict[str, Any]) -> dict[str, Any]:
+    """Convert a record of `rpk topic consume`, in which a tombstone has no value."""
+    headers = [{"name": each["key"], "value": each.get("value")} for each in row.get("headers", ())]
+    return {"value": None} | row | {"headers": headers}
 
 
 def _kcat_data(content: object) -> object:

@@ -4,6 +4,7 @@ import json
 import subprocess
 import sys
 import threading
+import time
 from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -279,3 +280,16 @@ def test_plain_json_loses_the_header_that_names_its_former_schema(running):
     common = "-b", running.bootstrap_servers, "-r", running.registry_url
     klamm("produce", "plain", *common, "--json", "--value-schema", "none", stdin=json.dumps(line))
     assert [(record.value, list(record.headers)) for record in running.records("plain")] == [(b'{"a":1}', [])]
+
+
+@pytest.mark.parametrize("indent", [None, 2])
+def test_a_dump_of_rpk(cluster, indent):
+    place = {"topic": "old", "timestamp": int(time.time() * 1000), "partition": 0}
+    rows = [
+        place | {"offset": 0, "value": "tea", "headers": [{"key": "trace", "value": "1"}]},
+        place | {"offset": 1, "key": "gone"},
+    ]
+    dump = "".join(f"{json.dumps(row, indent=indent)}\n" for row in rows)
+    run(f"produce rpk-{indent} --json {'--documents' if indent else ''}", dump)
+    found = [(each.key, each.value, list(each.headers)) for each in cluster.records(f"rpk-{indent}")]
+    assert found == [(None, b"tea", [("trace", b"1")]), (b"gone", None, [])]
