@@ -101,9 +101,10 @@ class Documents:
 
         root = self._specification.create_resource(self.root)
         try:
-            return Registry().with_resource("", root).crawl()
+            registry: Registry[Any] = Registry().with_resource("", root).crawl()
         except (AttributeError, TypeError, ValueError) as error:  # a part with its own `$schema` is read strictly
             raise InvalidSchemaError(f"Invalid JSON Schema: its identifiers cannot be read: {error}") from None
+        return registry
 
 
 @cache
@@ -118,7 +119,7 @@ def _specification(*, is_id_beside_ref_used: bool) -> Specification[Any]:
         if isinstance(schema, dict):
             for name in schema.get("$anchor"), schema.get("$dynamicAnchor"), _id_of(schema).partition("#")[2]:
                 if name and isinstance(name, str):
-                    yield Anchor(name, specification.create_resource(schema))
+                    yield Anchor(name=name, resource=specification.create_resource(schema))  # type: ignore[call-arg]
 
     return Specification(
         name="any draft",
@@ -131,7 +132,7 @@ def _specification(*, is_id_beside_ref_used: bool) -> Specification[Any]:
 
 @cache
 def _metaschemas() -> dict[str, Documents]:
-    from jsonschema_specifications import REGISTRY
+    from jsonschema_specifications import REGISTRY  # type: ignore[import-untyped]
 
     return {url: Documents(REGISTRY.contents(url), {}) for url in REGISTRY}
 
