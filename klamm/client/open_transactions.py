@@ -11,12 +11,6 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 
 
-def find_stable_ends(partitions: Collection[TopicPartition]) -> Operation[tuple[dict[TopicPartition, int], str]]:
-    """Return each partition's last stable offset, and a warning or ""."""
-    stable_ends, hidden_ends = yield from find_ends(partitions)
-    return stable_ends, hidden_records_warning(stable_ends, hidden_ends)
-
-
 def find_ends(
     partitions: Collection[TopicPartition],
 ) -> Operation[tuple[dict[TopicPartition, int], dict[TopicPartition, int]]]:

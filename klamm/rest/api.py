@@ -32,6 +32,7 @@ _TOPIC: Final = "/v3/clusters/{cluster}/topics/{topic}"
 _GROUP: Final = "/v3/clusters/{cluster}/consumer-groups/{group}"
 _CONFIGS: Final = (f"{_TOPIC}/configs", f"{_CLUSTER}/brokers/{{broker}}/configs", f"{_CLUSTER}/broker-configs")
 _OPERATIONS: Final[tuple[tuple[str, str, Operation], ...]] = (
+    ("GET", "/status/ready", v2.ready),
     ("GET", "/topics", v2.topics),
     ("GET", "/topics/{topic}", v2.topic),
     ("POST", "/topics/{topic}", v2.append),

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from klamm.client.configs import TOPIC, Setting, describe_configs
 from klamm.client.producing import NewRecord, Producer, Results
+from klamm.findings import Allowed, Finding, Kind, parse_kinds
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.rest.errors import RestError, topic_not_found
 from klamm.rest.schema_values import SchemaValues
@@ -20,6 +21,7 @@ from klamm.server.security.permissions import Operation
 from klamm.server.security.topic_access import refused_topics, uncreatable_topics
 
 if TYPE_CHECKING:
+    from klamm.client.operation import Operation as ClientOperation
     from klamm.http.message import Request
     from klamm.metadata.image.topics import TopicImage
     from klamm.runtime.steps import Work
@@ -105,9 +107,31 @@ class RestCall:
         return self.schemas.aside(work, len(self.request.body))
 
     def warn(self, text: str) -> None:
-        """Add a `Warning` header to the response, for example because its list is incomplete."""
+        """Add a `Warning` header to the response."""
         if len(self._warnings) < _WARNINGS_MAX and text not in self._warnings:
             self._warnings.append(text)
+
+    @property
+    def allows_gaps(self) -> bool:
+        """Whether the request has the parameter `allow=incomplete`. Raises RestError for another value."""
+        try:
+            return bool(parse_kinds(filter(None, [self.parameters.get("allow")]), [Kind.INCOMPLETE]))
+        except ValueError as error:
+            raise RestError(400, str(error)) from None
+
+    def refuse_gap(self, text: str) -> None:
+        """Raise RestError for what a result leaves out. If the request allows that, it only gets a warning."""
+        if not self.allows_gaps:
+            raise RestError(503, Allowed(syntax="?allow={}").with_way_out(Finding(Kind.INCOMPLETE, text)))
+        self.warn(text)
+
+    def run_whole(self, operation: ClientOperation[R], is_enough: Callable[[R], bool] = lambda _: False) -> Work[R]:
+        """Run an operation, and refuse an incomplete result unless it `is_enough` for the request."""
+        gaps: list[str] = []
+        result = yield from self.cluster.warning_to(gaps.append, self.warn).run(operation)
+        if gaps and not is_enough(result):
+            self.refuse_gap("; ".join(dict.fromkeys(gaps)))
+        return result
 
     def warning_headers(self) -> list[tuple[str, str]]:
         return [("Warning", f"299 klamm {json.dumps(text[:_WARNING_CHARACTERS])}") for text in self._warnings]

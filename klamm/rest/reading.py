@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qsl
 
 from klamm.client.offsets import Position
-from klamm.client.open_transactions import find_stable_ends
+from klamm.client.open_transactions import await_transactions, find_ends, hidden_records_warning, list_stable_ends
 from klamm.client.positions import locate_in_log, parse_time
 from klamm.client.reading import Consumed, Reader, RecordPace
 from klamm.http.message import Response
@@ -24,6 +24,7 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.http.streamed_body import StreamedBody
+    from klamm.kproto.request import TopicPartition
     from klamm.metadata.image.topics import TopicImage
     from klamm.runtime.steps import Scope, Work
     from klamm.schemas.lookup import Schemas
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 MEDIA_TYPE: Final = "application/x-ndjson"
-_PARAMETERS: Final = frozenset({"from", "partition", "follow", "limit", "timeout_ms", "format"})
+_PARAMETERS: Final = frozenset({"from", "partition", "follow", "limit", "timeout_ms", "format", "allow"})
 _DECODING: Final = ("auto", "readable")
 _FORMATS: Final = (*_DECODING, "string", "binary")
 _WAIT_MS: Final = 500
@@ -54,23 +55,38 @@ def respond(steps: Scope, call: RestCall) -> Work[Response]:
     query = _query(call, topic)
     partitions = [(topic.name, index) for index in query.partitions]
     now_ms = call.cluster.broker.kafka_clock.time_ms()
+    ends, gap = (None, "") if query.follows else (yield from _ends(call, query, partitions))
     positions, warnings = yield from call.cluster.run(locate_in_log(partitions, query.start, now_ms))
     for text in warnings:
         call.warn(text)
-    ends = None
-    if not query.follows:
-        ends, hidden = yield from call.cluster.run(find_stable_ends(partitions))
-        if hidden:
-            call.warn(hidden)
     reader = Reader(positions, ends, is_committed=True, warns_of_resets=True)
 
     def begin(body: StreamedBody) -> None:
-        steps.begin(_stream(call, query, reader, body))
+        steps.begin(_stream(call, query, reader, body, gap))
 
     return Response(200, content_type=MEDIA_TYPE, stream=begin)
 
 
-def _stream(call: RestCall, query: ReadQuery, reader: Reader, body: StreamedBody) -> Work[None]:
+def _ends(
+    call: RestCall, query: ReadQuery, partitions: list[TopicPartition]
+) -> Work[tuple[dict[TopicPartition, int], str]]:
+    """Return where to stop, and what that leaves out. It first waits for the transactions that are open now.
+
+    With a limit, the records before such a transaction may be enough, so only the stream can tell.
+    """
+    ends, hidden_ends = yield from call.cluster.run(find_ends(partitions))
+    if not call.allows_gaps and hidden_ends and query.limit is None:
+        cluster = call.cluster if query.timeout_ms is None else call.cluster.retrying_for(query.timeout_ms)
+        yield from cluster.run(await_transactions(hidden_ends))
+        ends = yield from call.cluster.run(list_stable_ends(partitions))
+    gap = hidden_records_warning(ends, hidden_ends)
+    if gap and (query.limit is None or call.allows_gaps):
+        call.refuse_gap(gap)
+        return ends, ""
+    return ends, gap
+
+
+def _stream(call: RestCall, query: ReadQuery, reader: Reader, body: StreamedBody, gap: str) -> Work[None]:
     cluster = (call.cluster.with_own_connections() if query.follows else call.cluster).warning_to(call.log_once)
     clock, left = cluster.broker.clock, query.limit
     deadline_ms = clock.monotonic_ms() + (inf if query.timeout_ms is None else query.timeout_ms)
@@ -88,7 +104,10 @@ def _stream(call: RestCall, query: ReadQuery, reader: Reader, body: StreamedBody
             left = None if left is None else left - len(lines)
             body.write(b"".join(lines))
             yield body.drained()
-        body.close()
+        if gap and left != 0:
+            body.fail(gap)
+        else:
+            body.close()
     except KafkaError as error:
         body.fail(str(error))
     except Exception:

@@ -43,6 +43,12 @@ _RECORD_FIELDS: Final = frozenset({"key", "value", "partition"})
 _BODY_FIELDS: Final = frozenset({"records", "key_schema", "key_schema_id", "value_schema", "value_schema_id"})
 
 
+def ready(call: RestCall) -> Work[Json]:
+    """Respond to the health check of Redpanda's HTTP proxy."""
+    yield
+    return {}
+
+
 def topics(call: RestCall) -> Work[list[str]]:
     yield
     return sorted(call.cluster.image.topics.by_name)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from klamm.client.groups import (
@@ -9,6 +10,7 @@ from klamm.client.groups import (
     CONSUMER,
     Group,
     Member,
+    PartitionLag,
     describe_group,
     group_lag,
     list_groups,
@@ -54,9 +56,13 @@ def _group(call: RestCall) -> Work[Group]:
         raise
 
 
-def _lags(call: RestCall, group: Group) -> Work[list[Lag]]:
-    """Return the lag of each partition that has a committed offset and a known end offset."""
-    rows = yield from call.cluster.warning_to(call.warn).run(group_lag(group))
+def _lags(call: RestCall, group: Group, only: tuple[str, int] | None = None) -> Work[list[Lag]]:
+    """Return the lag of each partition that has a committed offset. With `only`, the others may be missing."""
+
+    def has_wanted(rows: Iterable[PartitionLag]) -> bool:
+        return any((row.topic, row.partition_index) == only and row.committed and row.end is not None for row in rows)
+
+    rows = yield from call.run_whole(group_lag(group), has_wanted)
     return [
         Lag(row.topic, row.partition_index, row.committed.offset, row.end, row.member)
         for row in rows
@@ -66,7 +72,7 @@ def _lags(call: RestCall, group: Group) -> Work[list[Lag]]:
 
 def groups(call: RestCall) -> Work[Json]:
     links, rows = Links(call), []
-    for listed in (yield from call.cluster.warning_to(call.warn).run(list_groups())):
+    for listed in (yield from call.run_whole(list_groups())):
         if listed.type not in _TYPES:
             continue
         try:
@@ -169,7 +175,7 @@ def lags(call: RestCall) -> Work[Json]:
 def lag(call: RestCall) -> Work[Json]:
     links, described = Links(call), (yield from _group(call))
     topic, index = call.path["topic"], call.number("partition")
-    for row in (yield from _lags(call, described)):
+    for row in (yield from _lags(call, described, (topic, index))):
         if (row.topic, row.partition) == (topic, index):
             return _lag(links, described.group_id, row)
     raise RestError(404, f"group {described.group_id} has no offset for {topic}-{index}")

@@ -91,6 +91,7 @@ class ClusterClient:
         self._retries_ms: float = _RETRIES_MS
         self._avoided = avoided
         self._on_warning: Callable[[str], object] | None = None
+        self._on_notice: Callable[[str], object] | None = None
 
     def for_user(self, request: Request) -> Self:
         """Return a client that shares these connections but acts as the user who sent `request`.
@@ -107,10 +108,13 @@ class ClusterClient:
         client._retries_ms = time_ms
         return client
 
-    def warning_to(self, on_warning: Callable[[str], object]) -> Self:
-        """Return a client that shares these connections, and tells `on_warning` what its results leave out."""
+    def warning_to(self, on_warning: Callable[[str], object], on_notice: Callable[[str], object] | None = None) -> Self:
+        """Return a client that shares these connections, and tells `on_warning` what its results leave out.
+
+        `on_notice` gets the warnings that prove no gap, which otherwise go to `on_warning` too.
+        """
         client = copy(self)
-        client._on_warning = on_warning
+        client._on_warning, client._on_notice = on_warning, on_notice or on_warning
         return client
 
     def with_own_connections(self) -> Self:
@@ -183,11 +187,11 @@ class ClusterClient:
                 return self.broker.clock.monotonic_ms()
             case Unobserved(operation):
                 with closing(self.with_own_connections()) as client:
-                    client._client_id, client._on_warning = LOOKUP_CLIENT_ID, None
+                    client._client_id, client._on_warning, client._on_notice = LOOKUP_CLIENT_ID, None, None
                     return (yield from client.run(operation))
             case Incomplete(warning) | Notice(warning):
-                if self._on_warning is not None:
-                    self._on_warning(warning)
+                if tell := self._on_warning if isinstance(needed, Incomplete) else self._on_notice:
+                    tell(warning)
                 return None
             case WantsWarnings():
                 return self._on_warning is not None

@@ -214,7 +214,7 @@ class Judge:
         for meant in self.positions():
             if meant.form not in ("age", "@ms"):  # REST does not have these forms
                 text = {"start": "earliest", "end": "latest"}.get(meant.text, meant.text)
-                response = self._rest(f"/topics/{self.name}/records?{urlencode({'from': text})}")
+                response = self._rest(f"/topics/{self.name}/records?{urlencode({'from': text})}&allow=incomplete")
                 rows = None
                 if response.status == 200:
                     lines = map(json.loads, response.body.splitlines())

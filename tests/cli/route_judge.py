@@ -261,8 +261,11 @@ class Judge:
         self.compare("console copy", Outcome("", bool(response.json["error"])), self._read(target))
 
     def judge_rest(self):
-        response = self._http(f"/topics/{self.name}/records?format=binary")
-        self.expect_notice_of_hidden_records("REST", response.headers.get("Warning", ""))
+        path = f"/topics/{self.name}/records?format=binary"
+        response = self._http(path + ("&timeout_ms=1" if "open" in self.topic.features else ""))
+        self.expect_notice_of_hidden_records("REST", "" if response.status == 200 else response.json["message"])
+        if response.status != 200:
+            response = self._http(f"{path}&allow=incomplete")
         rows = [json.loads(line) for line in response.body.splitlines()]
         target = self.new_topic(self.topic.partition_count)
         body = {"records": [{name: row[name] for name in ("key", "value", "partition")} for row in rows]}

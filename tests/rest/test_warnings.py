@@ -1,23 +1,36 @@
-"""The REST API tells its client if a response is incomplete."""
+"""The REST API refuses an incomplete response, unless its client allows that."""
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection
+from threading import Event
 from urllib.parse import urlsplit
 
 from compat.features.commands.in_process import klamm
 from compat.harness.waiting import wait_until
+from klamm.rest import reading
 from klamm.testing import Cluster
 from tests.rest.test_links import root_of
 
 
-def warning_of(url):
+def get(url):
     parts = urlsplit(url)
     with closing(HTTPConnection(parts.netloc, timeout=30)) as connection:
-        connection.request("GET", parts.path)
-        return connection.getresponse().headers.get("Warning")
+        connection.request("GET", f"{parts.path}?{parts.query}")
+        response = connection.getresponse()
+        return response.status, response.headers.get("Warning"), response.read().decode()
 
 
-def test_incomplete_groups_and_lags_have_a_warning_header():
+def warning_of(url):
+    """Return what is missing, after checking that only a request that allows this succeeds."""
+    _, warning, _ = get(f"{url}?allow=incomplete")
+    if warning:
+        status, _, body = get(f"{url}?timeout_ms=1" if url.endswith("records") else url)
+        assert status == 503 and "?allow=incomplete" in body
+    return warning
+
+
+def test_incomplete_groups_and_lags_are_refused():
     config = {"offsets.topic.num.partitions": "2", "offsets.topic.replication.factor": "1"}
     with Cluster(brokers=2, controllers=1, rest=True, config=config) as cluster:
         cluster.create_topic("split", 2, replication_factor=1)
@@ -32,8 +45,25 @@ def test_incomplete_groups_and_lags_have_a_warning_header():
             assert any(warning_of(f"{groups}/{group}/{path}") for group in "ab")
 
 
-def test_records_behind_an_open_transaction_have_a_warning_header():
+def test_records_behind_an_open_transaction_are_refused():
     with Cluster(rest=True) as cluster:
         cluster.create_topic("held")
         cluster.produce("held", "pending", transaction="open")
         assert warning_of(f"{cluster.rest_url}/topics/held/records").startswith('299 klamm "')
+        cluster.create_topic("later")
+        cluster.produce("later", "first")
+        cluster.produce("later", "pending", transaction="open")
+        enough, too_few = (get(f"{cluster.rest_url}/topics/later/records?limit={count}")[2] for count in (1, 2))
+        assert '"first"' in enough and "error" not in enough and too_few.startswith(enough + '{"error":')
+        assert get(f"{cluster.rest_url}/topics/later/records?allow=all")[0] == 400
+
+
+def test_a_read_waits_for_the_transactions_that_are_open(monkeypatch):
+    waiting, await_transactions = Event(), reading.await_transactions
+    monkeypatch.setattr(reading, "await_transactions", lambda ends: waiting.set() or await_transactions(ends))
+    with Cluster(rest=True, topics=["t"], process=False) as cluster, ThreadPoolExecutor() as pool:
+        opened = cluster.produce("t", "pending", transaction="open")
+        response = pool.submit(get, f"{cluster.rest_url}/topics/t/records")
+        assert waiting.wait(30)
+        cluster.end_transaction(opened["transactional_id"], commit=True)
+        assert '"pending"' in response.result()[2]
