@@ -60,8 +60,8 @@ def from_export(row: Any, parts_to_encode: Collection[str] = ()) -> Any:
     return _from_rpk(row) if _is_from_rpk(row) else row
 
 
-def source_digest(row: dict[str, Any], part: str, written: int | UUID) -> str | None:
-    """Return the hash that a valid line has for a part's schema in the source, or "" if it has none.
+def source_digests(row: dict[str, Any], part: str, written: int | UUID) -> frozenset[str] | None:
+    """Return the hashes that a valid line has for a part's schema in the source, if any.
 
     `written` is the id or GUID in the line's record. Returns None if that is not the source's: the line selects a
     subject, its id was edited, or the fingerprint has already led to the target's id.
@@ -72,9 +72,11 @@ def source_digest(row: dict[str, Any], part: str, written: int | UUID) -> str | 
     entry = _optional_field(_optional_field(row, "raw", dict), part, dict) if part in row else {}
     fingerprint = Fingerprint.parse(row.get(f"{part}_fingerprint") or entry.get("fingerprint"))
     if fingerprint is None:
-        return ""
+        return frozenset()
     has_other_id = isinstance(written, int) and written != fingerprint.source_id
-    return None if has_other_id or (choice is not None and not fingerprint.is_for(choice)) else fingerprint.digest
+    if has_other_id or (choice is not None and not fingerprint.is_for(choice)):
+        return None
+    return frozenset({fingerprint.digest, fingerprint.normal_digest} - {""})
 
 
 def read_record_line(line: bytes, *, is_strict: bool) -> Any:

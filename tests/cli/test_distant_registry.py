@@ -214,6 +214,13 @@ def test_a_dump_finds_the_file_of_a_serializers_protobuf_schema(relay, tmp_path)
         dump = run(f"consume payments -e --json {options}")
         field = json.loads(dump)["value_fingerprint"]
         run(f"produce copy --json {options}", dump.replace(field, field[:16] + field[32:]))  # as 0.6 wrote it
+        raw = json.loads(run(f"consume payments -e --json -b {source.bootstrap_servers}"))
+    (tmp_path / "dump").write_text(json.dumps(raw))
+    schemas = [{"subject": "payments-value", "schema": FILE, "type": "PROTOBUF"}]
+    with Cluster(registry=True, seed={"schemas": schemas}, data_dir=tmp_path / "data"):
+        pass
+    with Cluster(registry=True, seed=tmp_path / "dump", data_dir=tmp_path / "data") as seeded:
+        assert len(seeded.records("payments")) == 1
     run(f"produce payments --json -r {relay.url}", dump)
     assert json.loads(run("consume payments -e"))["account"] == 7
     assert normal_fingerprint_of(FILE, {}) == "339d605b54ce9cc8"  # dumps have it

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.key_placement import AUTO, KEY_BYTES_MAX, KeyPlacement
-from klamm.schemas.exported_records import source_digest
+from klamm.schemas.exported_records import source_digests
 from klamm.schemas.record_json import PARTS, apparent_schema_id
 from klamm.schemas.wire_prefix import ID_BYTES, naming_header, read_header
 from klamm.tuples import NamedTuple
@@ -85,12 +85,12 @@ class SchemaTag(NamedTuple):
 
 
 class SchemaUse(NamedTuple):
-    """The first key or value with a certain tag. `fingerprint` is the hash of its schema in the source, or ""."""
+    """The first key or value with a certain tag. `fingerprint` has the hashes of its schema in the source."""
 
     data: bytes
     headers: Headers
     source_topic: str | None
-    fingerprint: str
+    fingerprint: frozenset[str]
     may_be_chance: bool = False
     """Whether the data may have no schema, and only begin like an id. A warning then needs more evidence."""
     others: Sequence[bytes] = ()
@@ -260,11 +260,11 @@ def _first_use(
     `share` is the part of all keys or values that have any tag.
     """
     for data, headers, row in lines:
-        digest = source_digest(row, tag.part, tag.name)
-        if digest is None:
+        digests = source_digests(row, tag.part, tag.name)
+        if digests is None:
             continue
-        use = SchemaUse(data, headers, _topic_of(row), digest)
-        if digest or naming_header(tag.part, headers):
+        use = SchemaUse(data, headers, _topic_of(row), digests)
+        if digests or naming_header(tag.part, headers):
             return use
         # Keys are often binary: Streams' windowed key for the integer 7 begins like id 1792. The long 20,000,000
         # begins like id 1. One of 65,536 random values, such as UUIDs, begins like an id too.
@@ -284,7 +284,7 @@ class Registered(NamedTuple):
 
     name: str
     subjects: Sequence[str] | None
-    fingerprint: str
+    fingerprint: frozenset[str]
     can_decode: bool
     is_exact: bool = False
     """For data that may be chance, whether all samples decode, and then encode to the same bytes again."""

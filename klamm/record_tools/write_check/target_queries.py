@@ -12,7 +12,7 @@ from klamm.client.configs import TOPIC, describe_configs
 from klamm.client.key_placement import KeyPlacement, ReadLimit, read_recent
 from klamm.client.offsets import log_ranges
 from klamm.client.reading import Reader
-from klamm.kproto.errors import KafkaError, ProtocolError
+from klamm.kproto.errors import KafkaError
 from klamm.record_tools.write_check.facts import OwnRecord, Registered, SchemaTag, SchemaUse, TopicSettings, schema_tag
 from klamm.schemas.wire_prefix import header_name
 
@@ -101,19 +101,21 @@ def has_subject(schemas: Schemas, subject: str) -> Work[bool]:
 
 def registered(schemas: Schemas, topic: str, tag: SchemaTag, use: SchemaUse) -> Work[Registered | None]:
     """Look up a tag as a consumer of the topic would. Raises ValueError if the registry fails."""
+    from klamm.schemas.lookup import optional_lookup  # whoever has made `Schemas` has imported it
+
     try:
         form = yield from schemas.of_record(topic, tag.part, use.data, use.headers)
     except ValueError as error:
         status = getattr(error, "status", None)
         if status is None:  # such as a Protobuf schema that lacks the message
-            return Registered("", None, "", can_decode=False)
+            return Registered("", None, frozenset(), can_decode=False)
         if status != _NOT_FOUND:
             raise
         return None
     if form is None:
         return None
     schema, subjects, can_decode = form.schema, None, False
-    with suppress(ValueError, ProtocolError):
+    with optional_lookup():
         query = f"&subject={quote(schema.context, safe='')}" if schema.context else ""
         names = yield from schemas.ask(f"/schemas/ids/{schema.id}/subjects?deleted=true{query}")
         subjects = [name.removeprefix(schema.context) for name in names]
@@ -124,8 +126,10 @@ def registered(schemas: Schemas, topic: str, tag: SchemaTag, use: SchemaUse) -> 
             is_exact = yield from schemas.convert(
                 lambda: all(_fits(form, tag.part, each, is_exact=True) for each in samples), sum(map(len, samples))
             )
-    fingerprint = (yield from schemas.fingerprint(schema.id, schema.context)) if use.fingerprint else ""
-    return Registered(form.codec.name, subjects, fingerprint, can_decode, is_exact)
+    hashes = set()
+    for is_normal in (False, True)[: len(use.fingerprint)]:  # only a Protobuf schema has the second
+        hashes.add((yield from schemas.fingerprint(schema.id, schema.context, is_normal=is_normal)))
+    return Registered(form.codec.name, subjects, frozenset(hashes), can_decode, is_exact)
 
 
 def _fits(form: Form, part: str, data: bytes, *, is_exact: bool) -> bool:

@@ -67,7 +67,7 @@ def _schema_problem(plan: WritePlan, tag: SchemaTag, use: SchemaUse, target: Tar
     if found.subjects:
         meaning += f" (subject {found.subjects[0]})"
     if use.fingerprint:  # the only proof; all that follows is evidence
-        is_same = use.fingerprint == found.fingerprint
+        is_same = not use.fingerprint.isdisjoint(found.fingerprint)
         return None if is_same else Finding(Kind.FOREIGN_SCHEMA, f"{meaning}, but not the schema that the dump names")
     if not found.can_decode:
         return Finding(kind, f"{meaning}, and cannot be decoded with that schema")
