@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import sys
 import time
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from klamm.cli.client_access import ClientSecurity, access_from, read_settings
+from klamm.cli.client_access import ClientSecurity, access_from, read_settings, with_provided_values
 from klamm.client.blocking import Client, ConnectionFailed, Unreachable, failure_text
 from klamm.findings import Finding, Kind, Refusal
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -31,8 +32,9 @@ def add_server_argument(parser: argparse.ArgumentParser) -> None:
         "-b",
         "--bootstrap-server",
         metavar="HOST:PORT",
-        default=os.environ.get(SERVER_VARIABLE) or DEFAULT_SERVER,
-        help=f"one or more brokers, separated by commas (default: ${SERVER_VARIABLE}, or {DEFAULT_SERVER})",
+        default=os.environ.get(SERVER_VARIABLE) or None,
+        help="one or more brokers, separated by commas\n"
+        f"(default: ${SERVER_VARIABLE}, those in --command-config, or {DEFAULT_SERVER})",
     )
     parser.add_argument(
         "--command-config",
@@ -40,6 +42,21 @@ def add_server_argument(parser: argparse.ArgumentParser) -> None:
         default=os.environ.get(CONFIG_VARIABLE) or None,
         help=f"Kafka client properties file with TLS and SASL settings (default: ${CONFIG_VARIABLE})",
     )
+
+
+def named_servers(args: argparse.Namespace) -> str | None:
+    """Return the brokers that -b, its variable or --command-config names. Raises ConfigError or OSError."""
+    if args.bootstrap_server is not None:
+        return str(args.bootstrap_server)
+    settings = with_provided_values(read_settings(args.command_config))
+    listed = settings.get("bootstrap.servers") or settings.get("metadata.broker.list")
+    return re.sub(r"\w+://", "", listed) if listed else None  # clients accept a protocol before each address
+
+
+def servers_of(args: argparse.Namespace) -> list[Address]:
+    """Return the brokers to connect to. Raises ValueError or OSError."""
+    named = named_servers(args)
+    return parse_bootstrap(DEFAULT_SERVER if named is None else named)
 
 
 def access_of(args: argparse.Namespace) -> ClientSecurity:
@@ -95,7 +112,7 @@ def run_connected(args: argparse.Namespace, command: Callable[[Client, argparse.
     """
 
     def connected() -> int:
-        with open_client(parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout) as client:
+        with open_client(servers_of(args), access_of(args), args.timeout) as client:
             client.on_warning = report
             status = command(client, args) or 0
         if not status and client.is_incomplete and Kind.INCOMPLETE in getattr(args, "possible_kinds", ()):

@@ -6,7 +6,7 @@ import argparse
 import time
 
 from klamm.cli.client_access import OPEN, ClientSecurity
-from klamm.cli.connecting import PAUSE_S, access_of, add_server_argument, open_client, parse_bootstrap, report, seconds
+from klamm.cli.connecting import PAUSE_S, access_of, add_server_argument, open_client, report, seconds, servers_of
 from klamm.client.blocking import Unreachable, failure_text
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.system.addresses import Address
@@ -39,7 +39,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     try:
-        servers, access = parse_bootstrap(args.bootstrap_server), access_of(args)
+        servers, access = servers_of(args), access_of(args)
     except (OSError, ValueError) as error:
         return report(error, 2)
     try:

@@ -196,3 +196,17 @@ def test_timestamps_in_iso_8601(cluster):
     for wrong in "1798122410000", "20261224", "tomorrow", "1969-12-31":
         done = klamm("produce", "t", "--json", stdin=json.dumps({"value": 1, "timestamp": wrong}))
         assert done.status == 2 and "or a time such as" in done.err
+
+
+def test_blank_lines_between_keyed_lines_are_skipped(cluster):
+    assert klamm("produce", "t", "-K", ":", stdin="a:1\r\n\r\nb:2\n\n").status == 0
+    assert values_in(cluster) == [b"1", b"2"]
+
+
+@pytest.mark.parametrize("line", ["bootstrap.servers={}", "metadata.broker.list=PLAINTEXT://{}"])
+def test_the_brokers_can_come_from_the_command_config(cluster, tmp_path, monkeypatch, line):
+    monkeypatch.delenv("KLAMM_BOOTSTRAP_SERVER")
+    monkeypatch.setattr("klamm.cli.connecting.DEFAULT_SERVER", "not an address")
+    (tmp_path / "client").write_text(line.format(cluster.bootstrap_servers))
+    assert klamm("produce", "t", "--command-config", str(tmp_path / "client"), stdin="1").status == 0
+    assert values_in(cluster) == [b"1"]

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import re
 import sys
 import time
@@ -13,14 +12,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.cli.cluster import new_node_options
 from klamm.cli.connecting import (
-    DEFAULT_SERVER,
-    SERVER_VARIABLE,
     access_of,
     add_server_argument,
+    named_servers,
     open_client,
     parse_bootstrap,
     report,
     seconds,
+    servers_of,
 )
 from klamm.client.blocking import Client, Unreachable, failure_text
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -56,7 +55,6 @@ examples:
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.epilog = _EPILOG
     add_server_argument(parser)
-    parser.set_defaults(bootstrap_server=os.environ.get(SERVER_VARIABLE) or None)  # None: no cluster is named
     add = parser.add_argument
     add("--to", type=str.lower, choices=["kafka", "klamm"], default="kafka", help="the target (default: kafka)")
     add("--dry-run", action="store_true", help="only show the plan and any obstacles")
@@ -122,7 +120,7 @@ def run(args: argparse.Namespace) -> int:
         hand_over = HandOver(
             connect, servers, options, time, output.waiting, rate=args.throttle, timeout_s=args.timeout
         )
-        if args.bootstrap_server is not None:
+        if named_servers(args) is not None:
             hand_over.require_named_cluster(servers)
         return _hand_over(hand_over, options, args, output)
     except Stopped as stopped:
@@ -148,8 +146,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _servers(args: argparse.Namespace) -> list[str]:
-    text = DEFAULT_SERVER if args.bootstrap_server is None else args.bootstrap_server
-    return [address_text(*server) for server in parse_bootstrap(text)]
+    return [address_text(*server) for server in servers_of(args)]
 
 
 def _cluster_options(args: argparse.Namespace) -> list[str]:

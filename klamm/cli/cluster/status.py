@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
-from klamm.cli.connecting import access_of, add_server_argument, open_client, parse_bootstrap, report, seconds
+from klamm.cli.connecting import access_of, add_server_argument, open_client, report, seconds, servers_of
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.system.humanize import noun_for
 from klamm.system.plain_text import plain
@@ -47,9 +47,7 @@ def run(args: argparse.Namespace) -> int:
     from klamm.handover import members
 
     try:
-        with open_client(
-            parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout, "klamm-cluster"
-        ) as client:
+        with open_client(servers_of(args), access_of(args), args.timeout, "klamm-cluster") as client:
             state = client.run(describe_cluster())
             software = members.software_of(client, state, min(args.timeout, _PROBE_TIMEOUT_S))
             left = client.run(members.remainder(state))

@@ -64,6 +64,8 @@ class LineParser:
         """Return a line's record and its JSON fields, or None for a line to skip. Raises ValueError."""
         args, key = self._args, None
         if args.key_separator:
+            if not line:
+                return None
             key, separator, line = line.partition(args.key_separator)
             if not separator:
                 raise ValueError(f"line {number} has no key separator {os.fsdecode(args.key_separator)!r}")

@@ -7,7 +7,7 @@ import argparse
 from klamm.cli.commands.own_registry import find_registry, is_confirmed
 from klamm.cli.commands.parts import AUTO_REGISTRY
 from klamm.cli.commands.registry_client import RegistryClient
-from klamm.cli.connecting import access_of, open_client, parse_bootstrap
+from klamm.cli.connecting import access_of, open_client, servers_of
 from klamm.client.blocking import Unreachable
 from klamm.client.registry_lookup import may_ask_for_registry
 
@@ -22,7 +22,7 @@ def connect_registry(url: str, args: argparse.Namespace) -> RegistryClient:
 
 def _brokers_registry(args: argparse.Namespace) -> str:
     try:
-        with open_client(parse_bootstrap(args.bootstrap_server), access_of(args), args.timeout) as client:
+        with open_client(servers_of(args), access_of(args), args.timeout) as client:
             registry = find_registry(client)
             if registry is None and not client.run(may_ask_for_registry()):
                 reason = "asking the broker for its Schema Registry needs DESCRIBE_CONFIGS on the cluster"

@@ -120,7 +120,7 @@ def _run(args: argparse.Namespace) -> int:
 
 
 def _names_broker(args: argparse.Namespace) -> bool:
-    return bool(args.bootstrap_server != (os.environ.get(SERVER_VARIABLE) or DEFAULT_SERVER))
+    return args.bootstrap_server not in (None, os.environ.get(SERVER_VARIABLE) or DEFAULT_SERVER)
 
 
 def _summary(stored: dict[str, Any]) -> Row:
