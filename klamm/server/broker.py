@@ -73,6 +73,7 @@ class Broker:
         "fetch_sessions",
         "is_lenient",
         "kafka_clock",
+        "keeps_group_history",
         "keeps_settlements",
         "lifecycle",
         "listeners",
@@ -168,6 +169,8 @@ class Broker:
 
     keeps_settlements: bool
     """Whether to record how share groups settle their records, for the `settlements` control."""
+    keeps_group_history: bool
+    """Whether to record the details of rebalances, for the console."""
 
     _groups: GroupCoordinator | None
     _share_coordinator: ShareCoordinator | None
@@ -179,7 +182,7 @@ class Broker:
     def __init__(self) -> None:
         self.encoded_topics = {}
         self.replaced_key_stores = {}
-        self.keeps_settlements = False
+        self.keeps_group_history = self.keeps_settlements = False
         self.lifecycle = None
         self._groups = None
         self._share_coordinator = None
@@ -236,7 +239,13 @@ class Broker:
         if self._groups is None:
             with importing():
                 self._groups = self.new_groups()
+                if self.keeps_group_history:
+                    self._groups.keep_history(self._topic_name)
         return self._groups
+
+    def _topic_name(self, topic_id: bytes) -> str | None:
+        topic = self.metadata.image.topics.by_id.get(topic_id)
+        return None if topic is None else topic.name
 
     @property
     def has_groups(self) -> bool:

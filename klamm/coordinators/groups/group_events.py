@@ -10,11 +10,13 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    from klamm.coordinators.groups.group_history import GroupHistory
     from klamm.runtime.clock import Clock
 
 KEPT: Final = 2000
 HOLDERS_MAX: Final = 100
 """The maximum number of members that an event lists. If more members own partitions, the event lists none."""
+TOPICS_CHANGED: Final = "the partitions of its topics have changed"
 
 
 class Holder(NamedTuple):
@@ -51,6 +53,8 @@ class GroupEvents:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
+        self.history: GroupHistory | None = None
+        """Gets more detail, if the broker has a console."""
         self._events: deque[tuple[Any, ...]] = deque(maxlen=KEPT)
         """The events, as plain tuples of the `GroupEvent` fields.
 
@@ -69,12 +73,16 @@ class GroupEvents:
         client_id: str = "",
         epoch: int = -1,
         holders: Iterable[Holder] = (),
+        in_history: str | None = "",
     ) -> None:
+        """Record an event. `in_history` is its kind in the history if that differs, or None to leave it out there."""
         self.last += 1
         held: tuple[Holder, ...] = ()
         if holders and len(held := tuple(islice(holders, HOLDERS_MAX + 1))) > HOLDERS_MAX:
             held = ()
         self._events.append((self.last, self._clock.time_ms(), group_id, kind, text, member_id, client_id, epoch, held))
+        if self.history is not None and in_history is not None:
+            self.history.add(group_id, in_history or kind, text, member_id, client_id, epoch, held)
 
     @property
     def is_full(self) -> bool:
@@ -82,6 +90,8 @@ class GroupEvents:
 
     def clear(self) -> None:
         self._events.clear()
+        if self.history is not None:
+            self.history.clear()
 
     def after(self, number: int, group_id: str | None = None) -> list[GroupEvent]:
         """Return the events after event `number`, oldest first, optionally for one group only."""

@@ -324,7 +324,9 @@ class GroupShard:
         if isinstance(group, ClassicGroup):
             self.rebalances.prepare_or_complete(changes, group, reason)
         elif (newer := self.epoch_group(group_id)) is not None:
-            self.events.add(group_id, "rebalance", reason, epoch=newer.epoch + 1)
+            self.events.add(group_id, "rebalance", reason, epoch=newer.epoch + 1, in_history=None)
+            if self.events.history is not None:
+                self.events.history.new_epoch(newer, reason)
             changes.records.append(newer.next_epoch())
         return changes.decide(None)
 

@@ -118,6 +118,8 @@ class BrokerFaults:
         """
         self.stalled = WeakKeyDictionary["Connection", "dict[int, Rule]"]()
         """Connection -> API key -> the rule that has dropped or held the latest request of that API."""
+        self.delaying = WeakKeyDictionary["Connection", "dict[int, Rule]"]()
+        """Connection -> API key -> the rule that is holding or delaying a request of that API now."""
         self.registry_rules: list[Rule] = []
         self.unchecked = UncheckedBatches(broker)
         self._rules = RuleSet((), broker.entropy, ImageNames(broker), FetchSessionTracker(self._session))
@@ -437,10 +439,13 @@ class InjectedFault:
         delay_ms = 1000 * sum(map(len, chunks)) / effect.bytes_per_s if effect.bytes_per_s else effect.delay_ms
         if connection is not None and rule.do in (rules.DROP, rules.HOLD):
             self._faults.stalled.setdefault(connection, {})[self._request.api_key] = rule
+        delaying = {} if connection is None else self._faults.delaying.setdefault(connection, {})
+        delaying[self._request.api_key] = rule
         if rule.do == rules.RUN:
             yield rule.run_control()
         elif delay_ms or effect.is_held:
             yield from self._faults.hold(rule, delay_ms or None)
+        delaying.pop(self._request.api_key, None)
         if effect.closes_connection:
             if connection is not None and rule.side == rules.REQUEST:
                 self._faults.lost[connection] = "a fault rule has closed the connection"

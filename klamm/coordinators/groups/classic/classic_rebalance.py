@@ -132,6 +132,8 @@ class ClassicRebalance:
             return
         group.next_generation(self._clock.time_ms())
         if group.state is EMPTY:
+            if self.events.history is not None:
+                self.events.history.add(group.group_id, "empty", "no members are left")
             # If this write fails, a restart loads the previous generation, whose members then time out.
             changes.records.append(group_record(group, {}))
             return

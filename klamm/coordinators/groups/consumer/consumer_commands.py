@@ -34,7 +34,7 @@ class ConsumerCommands:
         settings = shard.settings.consumer
         downgrade = Downgrade(groups, shard.rebalances, topics, shard.settings, clock)
         removal = self._removal = MemberRemoval(groups, topics, downgrade, shard.events)
-        patterns = PatternRefresh(groups, topics, settings, shard.runtime, shard.hidden_topics)
+        patterns = PatternRefresh(groups, topics, settings, shard.runtime, shard.hidden_topics, shard.events)
         parts = ConsumerDependencies(groups, topics, settings, shard.times, removal, patterns, clock, shard.entropy)
         self.members = ConsumerHeartbeat(parts, Upgrade(topics, settings, removal).replace)
         self.classic_members = ClassicMembers(parts, downgrade)

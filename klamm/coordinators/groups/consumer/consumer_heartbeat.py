@@ -19,7 +19,7 @@ from klamm.coordinators.groups.consumer.reconciliation import TargetAssignment, 
 from klamm.coordinators.groups.consumer.subscriptions import Subscriptions
 from klamm.coordinators.groups.consumer.target_assignment import compute_targets
 from klamm.coordinators.groups.group import Group, Groups
-from klamm.coordinators.groups.group_events import Holder
+from klamm.coordinators.groups.group_events import TOPICS_CHANGED, Holder
 from klamm.coordinators.groups.group_settings import ConsumerSettings, GroupConfigCache, GroupTimes
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.member_checks import (
@@ -246,10 +246,14 @@ def advance(
             parts.removal.events.add(
                 group.group_id,
                 "rebalance",
-                _reason(update) if needs_epoch else "the partitions of its topics have changed",
+                _reason(update) if needs_epoch else TOPICS_CHANGED,
                 epoch=epoch,
                 holders=group.holders(),
+                in_history=None,
             )
+            if (history := parts.removal.events.history) is not None:
+                change = "subscribes to other topics" if update.has_new_topics else "prefers another assignor"
+                history.new_epoch(group, *((change, after) if needs_epoch else (TOPICS_CHANGED,)))
         group.checked_topics(topics.image.topics, epoch)
         if group.has_old_topics:
             changes.records.append(records.old_topics_tombstone(group.group_id))
@@ -276,7 +280,11 @@ def advance(
                 client_id=moved.client_id,
                 epoch=moved.epoch,
                 holders=[Holder(moved.member_id, moved.client_id, moved.assigned)],
+                in_history=None,
             )
+        if (history := parts.removal.events.history) is not None:
+            kind = "revoke" if moved.revoking else "reach" if moved.is_reconciled_to(moved.epoch) else "wait"
+            history.moved(group, moved, kind, history.named(moved.assigned))
         if moved.classic is None:
             parts.removal.set_rebalance_deadline(changes, group.group_id, moved)
     return moved

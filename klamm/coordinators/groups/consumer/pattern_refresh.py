@@ -16,6 +16,7 @@ from klamm.coordinators.groups.consumer.consumer_member import ConsumerMember
 from klamm.coordinators.groups.consumer.subscriptions import ResolvedPattern, Subscriptions
 from klamm.coordinators.groups.epoch_group import HiddenTopics
 from klamm.coordinators.groups.group import Groups
+from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_settings import ConsumerSettings
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.runtime.changes import Changes
@@ -52,7 +53,9 @@ class PatternRefresh:
         settings: ConsumerSettings,
         runtime: Runtime,
         hidden_topics: HiddenTopics,
+        events: GroupEvents,
     ) -> None:
+        self._events = events
         self._groups, self._topics, self._runtime = groups, topics, runtime
         self._interval_ms = settings.pattern_refresh_interval_ms
         """The interval at which regexes are matched against the topics again, even if no topic was created."""
@@ -132,6 +135,8 @@ class PatternRefresh:
         metadata_hash = self._topics.combined_hash(after.topics)
         if has_changed or metadata_hash != group.metadata_hash:
             changes.records.append(records.group_record(group.group_id, group.epoch + 1, metadata_hash))
+            if self._events.history is not None:
+                self._events.history.new_epoch(group, "the topics that match a member's pattern have changed")
             group.checked_topics(self._topics.image.topics, group.epoch + 1)
 
 

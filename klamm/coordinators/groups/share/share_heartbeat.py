@@ -13,7 +13,7 @@ from klamm.coordinators.groups.assignors.java_order import member_order, name_or
 from klamm.coordinators.groups.assignors.simple_assignor import assign_shares
 from klamm.coordinators.groups.epoch_group import MemberTimeouts
 from klamm.coordinators.groups.group import Groups
-from klamm.coordinators.groups.group_events import GroupEvents
+from klamm.coordinators.groups.group_events import TOPICS_CHANGED, GroupEvents
 from klamm.coordinators.groups.group_settings import GroupConfigCache, GroupTimes, ShareGroupSettings
 from klamm.coordinators.groups.group_topics import GroupTopics
 from klamm.coordinators.groups.member_checks import JOINS, LEAVES, check_epoch, require
@@ -108,9 +108,10 @@ class ShareHeartbeat:
 
     def _leave(self, changes: Changes, context: RequestContext, request: ShareGroupHeartbeatRequest) -> HeartbeatResult:
         group = ShareGroup.named(self._groups, request.group_id)
-        self._remove(changes, group, group.member(request.member_id))
+        member = group.member(request.member_id)
         log.info("member %s has left group %s", request.member_id, group.group_id)
         self._events.add(group.group_id, "leave", "", member_id=request.member_id, client_id=context.client_id or "")
+        self._remove(changes, group, member)
         return HeartbeatResult(
             ShareGroupHeartbeatResponse(
                 error_code=errors.NONE,
@@ -122,6 +123,8 @@ class ShareHeartbeat:
 
     def _remove(self, changes: Changes, group: ShareGroup, member: ShareMember) -> None:
         group_id, epoch = group.group_id, group.epoch + 1
+        if self._events.history is not None:
+            self._events.history.new_epoch(group, "is removed", member, leaving_count=1)
         changes.records += records.member_tombstones(group_id, member.member_id)
         metadata_hash = self._topics.combined_hash(group.counts_with(member, None))
         changes.records.append(records.group_record(group_id, epoch, metadata_hash))
@@ -198,7 +201,10 @@ class ShareHeartbeat:
                 changes.records.append(records.group_record(group.group_id, epoch, metadata_hash))
                 has_subscribed = before.topics != after.topics
                 reason = f"{after.member_id} has subscribed" if has_subscribed else "it has other partitions to assign"
-                self._events.add(group.group_id, "rebalance", reason, epoch=epoch)
+                self._events.add(group.group_id, "rebalance", reason, epoch=epoch, in_history=None)
+                if (history := self._events.history) is not None:
+                    change = "new partitions are ready to be shared" if is_due else TOPICS_CHANGED
+                    history.new_epoch(group, *(("subscribes to other topics", after) if has_subscribed else (change,)))
             group.checked_topics(topics.image.topics, epoch)
         return epoch
 
@@ -227,6 +233,8 @@ class ShareHeartbeat:
             placed = placed._replace(epoch=target_epoch, previous_epoch=member.epoch)
         if placed != member:
             changes.records.append(records.current_record(group.group_id, placed))
+            if (history := self._events.history) is not None:
+                history.moved(group, placed, "reach", history.named(assigned))
         return placed
 
     def _targets(self, group: ShareGroup, member: ShareMember) -> dict[str, Assignment]:

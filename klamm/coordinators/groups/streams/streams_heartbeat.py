@@ -126,6 +126,8 @@ class StreamsHeartbeat:
     def _remove(self, changes: Changes, group: StreamsGroup, member: StreamsMember) -> None:
         """Remove a member. Its tasks are reassigned on the next heartbeat of a remaining member."""
         group_id, epoch = group.group_id, group.epoch + 1
+        if self._events.history is not None:
+            self._events.history.new_epoch(group, "is removed", member, leaving_count=1)
         changes.records += records.member_tombstones(group_id, member.member_id)
         changes.records.append(records.group_record(group_id, epoch, group.metadata))
         if len(group.members) == 1:
@@ -248,7 +250,9 @@ class StreamsHeartbeat:
             epoch += 1
             changes.records.append(records.group_record(group.group_id, epoch, facts))
             reason = "a member has joined or changed" if has_new_member else "its topics or settings have changed"
-            self._events.add(group.group_id, "rebalance", reason, epoch=epoch)
+            self._events.add(group.group_id, "rebalance", reason, epoch=epoch, in_history=None)
+            if self._events.history is not None:
+                self._events.history.new_epoch(group, reason)
         group.checked_topics(topics, epoch)
         return _Application(topology, configured), epoch
 
@@ -290,6 +294,9 @@ class StreamsHeartbeat:
         if moved != member:
             changes.records.append(records.current_record(group.group_id, moved))
             self.sessions.set_rebalance_deadline(changes, group.group_id, moved)
+            if self._events.history is not None:
+                kind = "revoke" if any(moved.revoking) else "reach" if moved.is_reconciled_to(moved.epoch) else "wait"
+                self._events.history.moved(group, moved, kind, moved.assigned.by_label())
         return moved
 
 

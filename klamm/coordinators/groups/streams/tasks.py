@@ -28,6 +28,14 @@ class Tasks(NamedTuple):
         """Return whether `self` and `other` contain the same task in the same role."""
         return any(own & theirs for own, theirs in zip(self, other, strict=True))
 
+    def by_label(self) -> dict[str, list[int]]:
+        """Return the partitions by labels such as `subtopology 0` and `standby of subtopology 0`."""
+        labelled: dict[str, list[int]] = {}
+        for role, tasks in zip(("", "standby of ", "warm-up of "), self, strict=True):
+            for name, index in tasks:
+                labelled.setdefault(f"{role}subtopology {name}", []).append(index)
+        return labelled
+
     def has_all(self, other: Tasks) -> bool:
         return all(own >= theirs for own, theirs in zip(self, other, strict=True))
 
