@@ -12,6 +12,7 @@ from klamm.console.parameters import Parameters
 from klamm.kproto.request import ANONYMOUS
 from klamm.runtime.steps import in_parts
 from klamm.server.config.authorizer_settings import authorizer_settings
+from klamm.server.quotas.connection_quotas import canonical
 from klamm.server.security.permissions import authorizer_of
 
 if TYPE_CHECKING:
@@ -76,9 +77,30 @@ def _has_name(acl: Acl, text: str) -> bool:
 def create(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     """Create ACLs, and wait until this broker enforces them."""
     wanted = _acls(cluster, parameters)
+    for acl in wanted:
+        if reason := why_useless(acl):
+            raise ConsoleError(400, reason)
     yield from cluster.run(acls.create_acls(wanted))
     yield from cluster.run(_until_listed(wanted, len(wanted)))
     return {"acls": [acl._asdict() for acl in wanted]}
+
+
+def why_useless(acl: Acl) -> str:
+    """Return why an ACL that Kafka would store can match no request, with the right form. Returns "" if it can."""
+    principal, name, host = acl.principal or "", acl.name or "", acl.host or ""
+    kind, _, user = (part.strip() for part in principal.partition(":"))
+    if not kind or not user:
+        return "a principal needs a type and a name, such as User:alice, or User:* for everyone"
+    if principal != (right := f"{'User' if kind.lower() == 'user' else kind}:{user}"):
+        return f"no client has the principal {principal[:100]!r}, because spaces and case count: write {right[:100]}"
+    if name.endswith("*") and (name != "*" or acl.pattern_type == "PREFIXED"):
+        way = f"use the prefix {name.rstrip('*')[:100]}" if name.strip("*") else "use the literal name *"
+        return f"a * is only a wildcard as a whole literal name, so {name[:100]} matches nothing: {way}"
+    if host == "*" or "/" in host:
+        return ""
+    if not canonical(host):
+        return f"a host is an IP address such as 127.0.0.1, or * for any, so {host[:100]!r} matches no client"
+    return ""
 
 
 def delete(cluster: Cluster, parameters: Parameters) -> Work[Json]:

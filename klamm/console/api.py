@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl
 
 from klamm.console import acls, brokers, changes, groups
@@ -12,8 +12,8 @@ from klamm.console.activity import Activity
 from klamm.console.assets import page_response
 from klamm.console.cluster import Cluster
 from klamm.console.connections import Connections
-from klamm.console.errors import ConsoleError, for_page, with_warnings
-from klamm.console.event_stream import EventStream, streamed
+from klamm.console.errors import ConsoleError, for_page, require_complete, with_gaps
+from klamm.console.event_stream import EventStream, Writer, streamed
 from klamm.console.guard import JSON_TYPE, error_response, for_registry
 from klamm.console.live import WATCHED_MAX, Watched, keep_up_to_date
 from klamm.console.overview import overview
@@ -24,6 +24,7 @@ from klamm.console.records import transactions
 from klamm.console.records.api import Records
 from klamm.console.records.producing import Producing
 from klamm.console.request_observer import RequestObserver
+from klamm.console.sign_in import sign_in_response
 from klamm.console.topics import Topics
 from klamm.http.json_body import json_body
 from klamm.http.message import Response
@@ -44,6 +45,8 @@ if TYPE_CHECKING:
     from klamm.runtime.network import Network
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
+
+_UNCACHED: Final = [("Cache-Control", "no-store")]
 
 Operation = Callable[[Parameters], Any]
 """A route's handler. It returns a JSON value, or a generator (`Work`) that produces one."""
@@ -70,7 +73,7 @@ class ConsoleApi:
         connections = Connections(broker, self._observer, peers)
         self._records = Records(cluster, self._schemas)
         producing = Producing(self._schemas)
-        rebalances = Rebalances(cluster, peers)
+        rebalances = Rebalances(broker, peers)
         self.activity = Activity(cluster, self._schemas, self._observer, rebalances, peers)
 
         def for_user(function: Callable[[Cluster, Parameters], Work[Any]]) -> Operation:
@@ -87,6 +90,7 @@ class ConsoleApi:
             "/api/groups": for_user(groups.page),
             "/api/group": for_user(groups.describe),
             "/api/rebalances": rebalances.page,
+            "/api/activity/groups": rebalances.events,
             "/api/connections": connections.page,
             "/api/observations": observations.page,
             "/api/transactions": for_user(transactions.outcomes),
@@ -115,11 +119,12 @@ class ConsoleApi:
             "/api/polls/next": self._polls.next,
             "/api/polls/end": self._polls.end,
         }
-        self._streams: dict[str, Callable[[EventStream, Request], Work[None]]] = {
+        self._streams: dict[str, Operation] = {
             "/api/live": self._live,
-            "/api/records/stream": lambda stream, request: self._records.stream(stream, query_of(request)),
-            "/api/activity": self._show_activity,
+            "/api/records/stream": self._records.stream,
+            "/api/activity": self.activity.stream,
         }
+        """Each of these checks its request, and returns the stream's `Writer`."""
 
     def close(self) -> None:
         self._steps.close()
@@ -130,7 +135,7 @@ class ConsoleApi:
     def __call__(self, request: Request) -> Response | Reply[Response]:
         path = request.path
         if not path.startswith("/api/"):
-            return page_response(request)
+            return sign_in_response(self.cluster.broker, request) or page_response(request)
         try:
             if (inner := for_registry(request)) is not None:
                 if self._registry is None:
@@ -140,13 +145,12 @@ class ConsoleApi:
                 return refusal
             if request.method == "POST":
                 operation = self._polling.get(path) or partial(self._change, self._changes[path])
-                return self._steps.begin(self._run(partial(self._with_body, operation), query_of(request)))
+                return self._steps.begin(_or_error(_json(partial(self._with_body, operation), query_of(request))))
             if path in self._streams:
-                write = self._streams[path]
-                return streamed(self._steps, lambda stream: write(stream, request))
+                return self._steps.begin(_or_error(self._stream(request)))
             if path == "/api/export":
-                return self._steps.begin(self._export(query_of(request)))
-            return self._steps.begin(self._run(self._reads[path], query_of(request)))
+                return self._steps.begin(_or_error(self._records.export(self._steps, query_of(request))))
+            return self._steps.begin(_or_error(_json(partial(_read, self._reads[path]), query_of(request))))
         except ConsoleError as error:
             return error_response(error.status, error.message)
 
@@ -160,23 +164,6 @@ class ConsoleApi:
             return None
         refusal = error_response(405, f"{path} supports {', '.join(methods)}, not {request.method}")
         return refusal._replace(headers=[*refusal.headers, ("Allow", ", ".join(methods))])
-
-    def _run(self, operation: Operation, parameters: Parameters) -> Work[Response]:
-        try:
-            value = yield from _executed(operation, parameters)
-            parameters.refuse_unused()
-        except (ConsoleError, KafkaError) as error:
-            shown = for_page(without_frames(error))
-            return error_response(shown.status, shown.message)
-        except UnicodeEncodeError:  # JSON can contain a lone surrogate
-            return error_response(400, "the request contains a string that is not valid Unicode")
-        return Response(200, (yield from json_body(value)), JSON_TYPE, [("Cache-Control", "no-store")])
-
-    def _export(self, parameters: Parameters) -> Work[Response]:
-        try:
-            return (yield from self._records.export(self._steps, parameters))
-        except ConsoleError as error:
-            return error_response(error.status, error.message)
 
     def _with_body(self, operation: Operation, parameters: Parameters) -> Work[Any]:
         parameters.refuse_unused()  # those of the query string
@@ -204,23 +191,32 @@ class ConsoleApi:
 
     # -- streams
 
+    def _stream(self, request: Request) -> Work[Response]:
+        return streamed(self._steps, (yield from _executed(self._streams[request.path], query_of(request))))
+
     def _begin_poll(self, parameters: Parameters) -> Any:
         path, _, query = parameters.text("path").partition("?")
         if path not in self._streams:
             raise ConsoleError(400, f"path must be that of a stream: {', '.join(self._streams)}")
-        write, request = self._streams[path], parameters.request._replace(method="GET", path=path, query=query)
-        begin = streamed(self._steps, lambda stream: write(stream, request)).stream
+        request = parameters.request._replace(method="GET", path=path, query=query)
+        opening = partial(_executed, self._streams[path], query_of(request))
+
+        def write(stream: EventStream) -> Work[None]:  # opening can be slow, and a poll must not wait
+            yield from (yield from opening())(stream)
+
+        begin = streamed(self._steps, write).stream
         assert begin is not None
         return self._polls.begin(request.principal, begin)
 
-    def _live(self, stream: EventStream, request: Request) -> Work[None]:
+    def _live(self, parameters: Parameters) -> Writer:
+        request = parameters.request
         pairs = parse_qsl(request.query, keep_blank_values=True)
         paths = [value for name, value in pairs if name == "watch"]
         if not 0 < len(paths) <= WATCHED_MAX:
             raise ConsoleError(400, f"watch must be given once to {WATCHED_MAX} times, each with a path of this API")
-        every_ms = query_of(request).number("every", 2000, 250, 60_000)
+        every_ms = parameters.number("every", 2000, 250, 60_000)
         watched = [self._watched(path, request) for path in paths]
-        return (yield from keep_up_to_date(self.cluster, stream, watched, every_ms))
+        return lambda stream: keep_up_to_date(self.cluster, stream, watched, every_ms)
 
     def _watched(self, address: str, request: Request) -> Watched:
         path, _, query = address.partition("?")
@@ -230,24 +226,41 @@ class ConsoleApi:
         parameters = Parameters(dict(reversed(parse_qsl(query, keep_blank_values=True))), request)
         observes = path == "/api/connections"
         return Watched(
-            lambda: _executed(operation, parameters),
+            lambda: _read(operation, parameters),
             self._observer.begin if observes else _nothing,
             self._observer.end if observes else _nothing,
         )
 
-    def _show_activity(self, stream: EventStream, request: Request) -> Work[None]:
-        parameters = query_of(request)
-        test = yield from parameters.filter(self._schemas)
-        return (yield from self.activity.stream(stream, parameters, test))
+
+def _or_error(work: Work[Response]) -> Work[Response]:
+    try:
+        return (yield from work)
+    except (ConsoleError, KafkaError) as error:
+        shown = for_page(without_frames(error))
+        status, body = shown.status, shown.body
+    except UnicodeEncodeError:  # JSON can contain a lone surrogate
+        status, body = 400, {"error": "the request contains a string that is not valid Unicode"}
+    return Response(status, (yield from json_body(body)), JSON_TYPE, _UNCACHED)
+
+
+def _json(operation: Operation, parameters: Parameters) -> Work[Response]:
+    value = yield from _executed(operation, parameters)
+    parameters.refuse_unused()
+    return Response(200, (yield from json_body(value)), JSON_TYPE, _UNCACHED)
+
+
+def _read(operation: Operation, parameters: Parameters) -> Work[Any]:
+    allowed = parameters.allowed_gaps()
+    return require_complete((yield from _executed(operation, parameters)), allowed)
 
 
 def _for_user(
     cluster: Cluster, function: Callable[[Cluster, Parameters], Work[Any]], parameters: Parameters
 ) -> Work[Any]:
-    """Run a route with a client that acts as the requesting user, and add the client's warnings to the result."""
-    warnings: list[str] = []
-    client = cluster.for_user(parameters.request).warning_to(warnings.append)
-    return with_warnings((yield from _executed(partial(function, client), parameters)), warnings)
+    """Run a route with a client that acts as the requesting user, and add what the client has left out."""
+    gaps: list[str] = []
+    client = cluster.for_user(parameters.request).warning_to(gaps.append)
+    return with_gaps((yield from _executed(partial(function, client), parameters)), gaps)
 
 
 def _executed(operation: Operation, parameters: Parameters) -> Work[Any]:

@@ -22,7 +22,7 @@ _TYPES: Final = {
     ".js": "text/javascript; charset=utf-8",
     ".svg": "image/svg+xml",
 }
-_SAFETY: Final = [
+SAFETY: Final = [
     (
         "Content-Security-Policy",
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
@@ -61,7 +61,7 @@ def _redirect(request: Request, path: str) -> Response:
 def _file(request: Request, name: str) -> Response:
     data = _PAGES.joinpath(*name.split("/")).read_bytes()
     tag = f'"{hashlib.sha256(data).hexdigest()[:20]}"'
-    headers = [*_SAFETY, ("ETag", tag)]
+    headers = [*SAFETY, ("ETag", tag)]
     if request.headers.get("if-none-match") == tag:
         return Response(304, headers=headers)
     return Response(200, data, _type(name), headers)

@@ -9,7 +9,7 @@ from klamm.client.cluster import BROKER, CONTROLLER, Quorum, describe_quorum
 from klamm.client.configs import BROKER as BROKER_RESOURCE
 from klamm.client.configs import DEFAULT_SOURCE, SOURCES, describe_configs
 from klamm.client.topics import log_sizes
-from klamm.console.errors import ConsoleError, for_page, with_warnings
+from klamm.console.errors import ConsoleError, for_page, with_gaps
 from klamm.kproto.errors import KafkaError
 from klamm.proxy.secrets import redact_data
 from klamm.runtime.steps import in_parts
@@ -30,8 +30,9 @@ _COUNTS: Final = ("leaders", "replicas", "out_of_sync")
 
 
 def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """List all nodes. If the quorum's state is unknown, the field `problem` says why."""
+    """List all nodes. A broker is only up if it responds, because without a quorum nothing fences it."""
     image, controller_id = cluster.image, cluster.broker.metadata.controller_id
+    cluster = cluster.retrying_for(0)
     quorum, problem = None, "there is no active controller"
     if controller_id >= 0:
         try:
@@ -40,7 +41,7 @@ def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
             problem = f"the active controller does not respond: {for_page(error).message}"
     counts = yield from _counts(image)
     voters = [] if quorum is None else [voter.node_id for voter in quorum.voters]
-    nodes, warnings = [], []
+    nodes, gaps = [], [f"the state of the controllers is unknown, because {problem}"] if problem else []
     for node_id in sorted({*image.cluster.brokers, *image.cluster.controllers, *voters}):
         row = _node(image, quorum, node_id)
         if BROKER in row["roles"]:
@@ -48,18 +49,18 @@ def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
         if BROKER in row["roles"] and row["state"] != "down":
             try:
                 row["size"] = sum((yield from cluster.run(log_sizes(node_id))).values())
-            except KafkaError as error:  # the broker has just failed
-                warnings.append(f"the size of broker {node_id} cannot be read ({error})")
+            except KafkaError as error:
+                row["state"] = "unreachable"
+                gaps.append(f"the size of broker {node_id} cannot be read ({error})")
         nodes.append(row)
     result = {
         "cluster": cluster.broker.cluster_id,
         "controller": None if quorum is None else quorum.leader_id,
-        "problem": problem or None,
         "partitions": image.topics.partition_count(),
         "leaderless": counts["leaders", -1],
         "nodes": nodes,
     }
-    return with_warnings(result, warnings)
+    return with_gaps(result, gaps)
 
 
 def _counts(image: MetadataImage) -> Work[Counter[tuple[str, int]]]:

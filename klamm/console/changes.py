@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from klamm.client import groups, topics
 from klamm.client.configs import TOPIC, alter_configs
 from klamm.client.offsets import Position
 from klamm.client.operation import Backoff, Operation
-from klamm.console.errors import ConsoleError
+from klamm.console.errors import ConsoleError, require_complete, with_gaps
 from klamm.console.groups import existing
 from klamm.console.parameters import time_of
+from klamm.findings import Kind
 from klamm.metadata.image.image import TOPIC_RESOURCE
 
 if TYPE_CHECKING:
@@ -46,14 +47,15 @@ def delete_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     topic_id = cluster.topic(name).topic_id
     yield from cluster.run(topics.delete_topics([name]))
     # Wait for the topic id to disappear, not the name: a client may auto-create the topic again immediately.
-    if not (yield from cluster.run(_until_gone(cluster, topic_id))):
+    if not (yield from cluster.run(_until(lambda: topic_id not in cluster.image.topics.by_id))):
         raise ConsoleError(504, f"{name} is deleted, but this broker still has it")
     return {"name": name}
 
 
-def _until_gone(cluster: Cluster, topic_id: bytes) -> Operation[bool]:
+def _until(condition: Callable[[], bool]) -> Operation[bool]:
+    """Wait until this broker's metadata shows a change, so that the next request does not get the old state."""
     backoff = Backoff()
-    while topic_id in cluster.image.topics.by_id:
+    while not condition():
         if not (yield backoff):
             return False
     return True
@@ -80,7 +82,14 @@ def configure_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     """Alter a topic's configs. A null value removes the topic's override."""
     parameters.refuse_unknown(["name", "settings"])
     name = cluster.topic(parameters.text("name")).name
-    yield from cluster.run(alter_configs(TOPIC, name, _settings(parameters).items()))
+    settings, before = _settings(parameters), dict(cluster.image.config(TOPIC_RESOURCE, name))
+    yield from cluster.run(alter_configs(TOPIC, name, settings.items()))
+
+    def is_shown() -> bool:  # the controller may store a list in another spelling
+        now = dict(cluster.image.config(TOPIC_RESOURCE, name))
+        return now != before or all(now.get(key) == value for key, value in settings.items())
+
+    yield from cluster.run(_until(is_shown))
     return {"name": name}
 
 
@@ -99,23 +108,32 @@ def _settings(parameters: Parameters) -> dict[str, str | None]:
 
 
 def reset_offsets(cluster: Cluster, parameters: Parameters) -> Work[Json]:
-    """Reset a group's offsets in a topic, creating the group if necessary. With `preview`, this is a dry run."""
-    parameters.refuse_unknown(["group", "topic", "partitions", "to", "preview"])
+    """Reset a group's offsets in a topic, creating the group if necessary. With `preview`, this is a dry run.
+
+    `previewed` has the offsets that a dry run has found, by partition. The reset is refused if they have changed.
+    """
+    parameters.refuse_unknown(["group", "topic", "partitions", "to", "preview", "previewed", "allow"])
+    allowed, previewed, gaps = parameters.allowed([Kind.INCOMPLETE]), parameters.get("previewed"), list[str]()
     group_id, indexes = parameters.text("group"), parameters.numbers("partitions") or ()
     topic = cluster.topic(parameters.text("topic"), *indexes)
     partitions = [(topic.name, index) for index in indexes or sorted(topic.partitions)]
     position, now_ms = _position(parameters.text("to")), cluster.broker.kafka_clock.time_ms()
     try:
-        seek = yield from cluster.run(groups.plan_seek(group_id, partitions, position, now_ms))
+        seek = yield from cluster.warning_to(gaps.append).run(groups.plan_seek(group_id, partitions, position, now_ms))
     except ValueError as error:
         raise ConsoleError(400, str(error)) from None
-    if not parameters.flag("preview"):
-        yield from cluster.run(groups.set_offsets(group_id, seek.group_type, seek.after))
     rows = [
         {"topic": name, "partition": index, "before": seek.before.get((name, index)), "after": offset}
         for (name, index), offset in seek.after.items()
     ]
-    return {"group": group_id, "offsets": rows, "warnings": seek.warnings}
+    result = require_complete(with_gaps({"group": group_id, "offsets": rows, "warnings": seek.warnings}, gaps), allowed)
+    if previewed not in (None, {str(row["partition"]): row["before"] for row in rows}):
+        raise ConsoleError(
+            409, "the group's offsets have changed since the preview, so nothing was reset: check it again"
+        )
+    if not parameters.flag("preview"):
+        yield from cluster.run(groups.set_offsets(group_id, seek.group_type, seek.after))
+    return result
 
 
 def _position(to: str) -> Position:

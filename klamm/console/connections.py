@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlencode
 
-from klamm.console.errors import with_warnings
+from klamm.console.errors import with_gaps
 from klamm.console.peers import left_out
 from klamm.coordinators.groups.waiting_members import WaitingGroup, waiting_groups
 from klamm.kproto import apis
@@ -37,7 +37,8 @@ class Connections:
 
     def page(self, parameters: Parameters) -> Work[Json]:
         """List the connections, starting with those that have the most and oldest pending requests."""
-        search, limit = parameters.text("search", "").casefold(), parameters.number("limit", 200, 1, ROWS_MAX)
+        search, offset = parameters.text("search", "").casefold(), parameters.number("offset", 0, high=1 << 31)
+        limit = parameters.number("limit", 200, 1, 1 << 32 if parameters.flag("local") else ROWS_MAX)
         groups = [
             group for shard in self._broker.groups.runtime.shards for group in waiting_groups(shard.groups.values())
         ]
@@ -49,24 +50,26 @@ class Connections:
             if not number % _PER_STEP:
                 yield
         rebalances = [self._rebalance(group) for group in groups]
-        warnings = []
+        gaps, total, waiting = [], len(rows), sum(bool(row["waiting"]) for row in rows)
         if parameters.flag("local"):
             self._observe_for_a_while()
         else:
-            query = urlencode({"search": search, "limit": limit})
+            query = urlencode({"search": search, "limit": offset + limit})
             others = yield from self._peers.ask("/api/connections", query)
-            warnings = left_out(self._broker, others, "connections")
+            gaps = left_out(self._broker, others, "connections")
             for other in others.values():
                 rows += other["connections"]
                 rebalances += other["rebalances"]
+                total, waiting = total + other["total"], waiting + other["waiting"]
         rows.sort(key=lambda row: (-len(row["waiting"]), -max((each["ms"] for each in row["waiting"]), default=0)))
         result = {
-            "total": len(rows),
-            "waiting": sum(bool(row["waiting"]) for row in rows),
-            "connections": rows[:limit],
+            "total": total,
+            "waiting": waiting,
+            "offset": offset,
+            "connections": rows[offset : offset + limit],
             "rebalances": rebalances,
         }
-        return with_warnings(result, warnings)
+        return with_gaps(result, gaps)
 
     def _observe_for_a_while(self) -> None:
         """Start observing this broker's requests, and stop again after `_WATCHED_MS`.
@@ -127,6 +130,11 @@ class Connections:
         self, api_key: int, known: RequestCall | None, connection: Connection, groups: list[WaitingGroup]
     ) -> str:
         """Describe what a pending request is waiting for. Returns "" if the reason is unknown."""
+        faults = None if self._broker.policies is None else self._broker.policies.faults
+        if faults is not None and (rule := faults.delaying.get(connection, {}).get(api_key)) is not None:
+            return f"the fault rule {rule.name}"
+        if faults is not None and faults.is_held(api_key):
+            return "a control that has paused the clients"
         if api_key in (apis.JOIN_GROUP, apis.SYNC_GROUP):
             return _group_reason(api_key, connection, groups)
         request: Any = None if known is None else known.request

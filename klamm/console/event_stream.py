@@ -43,11 +43,19 @@ class EventStream:
             raise StreamClosedError
         self._body.write(_event(name, text).encode("utf-8", "replace"))
 
+    def tick(self) -> None:
+        """Send a comment, which tells the client that its data is current although nothing has changed."""
+        self._body.write(b": tick\n\n")
+
     def drained(self) -> Work[None]:
         """Wait until the write buffer has drained (backpressure)."""
         drained = self._body.drained()
         if drained is not None:
             yield drained
+
+
+Writer = Callable[[EventStream], "Work[None]"]
+"""Sends the events of a stream whose request has been accepted."""
 
 
 def _json(value: Any) -> str:
@@ -58,7 +66,7 @@ def _event(name: str, text: str) -> str:
     return f"event: {name}\ndata: {text}\n\n"
 
 
-def streamed(steps: Scope, write: Callable[[EventStream], Work[None]]) -> Response:
+def streamed(steps: Scope, write: Writer) -> Response:
     """Return a streaming response with the events that `write` sends.
 
     If `write` fails, an error event ends the stream.

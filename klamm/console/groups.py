@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
@@ -19,6 +18,7 @@ from klamm.client.groups import (
 from klamm.client.operation import Incomplete
 from klamm.client.reading import ABORTED, RecordPace, fetch_marked, open_batch
 from klamm.console.errors import ConsoleError
+from klamm.console.rebalance_history import by_topic, member_names
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError, ProtocolError
 
@@ -30,8 +30,6 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
-Assigned = dict[str, list[int]]
-"""Maps a topic name to partition indexes."""
 
 ROWS_MAX: Final = 500
 _TIMED_MAX: Final = 100
@@ -74,7 +72,7 @@ def _row(listed: ListedGroup, topic: str) -> Operation[Json]:
         return row
     topics = sorted({each.topic for each in lag.partitions if each.member or topic in ("", each.topic)})
     totals = _totals(lag.in_topic(topic) if topic else lag)
-    return {**row, "members": len(group.members), "topics": topics[:20], **totals}
+    return {**row, "members": len(group.members), "topics": topics[:20], "topic_count": len(topics), **totals}
 
 
 def _totals(lag: GroupLag) -> Json:
@@ -95,8 +93,12 @@ def describe(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     """Describe a group's members, and its offset and lag in each partition."""
     group_id = parameters.text("id")
     offset, limit = parameters.number("offset", 0), parameters.number("limit", ROWS_MAX, 1, 10 * ROWS_MAX)
+    if (order := parameters.text("sort", "topic")) not in ("topic", "lag"):
+        raise ConsoleError(400, f"partitions can be sorted by topic or lag, not by {order[:100]!r}")
     group = yield from existing(cluster, group_id)
     lag = yield from cluster.run(lag_in_topics(group))
+    partitions = sorted(lag.partitions, key=lambda each: -(each.unread or 0)) if order == "lag" else lag.partitions
+    names = member_names({member.member_id: member.client_id for member in group.members})
     rows = [
         {
             "topic": each.topic,
@@ -108,7 +110,7 @@ def describe(cluster: Cluster, parameters: Parameters) -> Work[Json]:
             "lag": each.unread,
             "member": None if each.member is None else each.member.member_id,
         }
-        for each in lag.partitions[offset : offset + limit]
+        for each in partitions[offset : offset + limit]
     ]
     yield from cluster.run(_add_ages(rows, cluster.broker.kafka_clock.time_ms()))
     return {
@@ -117,7 +119,8 @@ def describe(cluster: Cluster, parameters: Parameters) -> Work[Json]:
         "state": group.state,
         "epoch": group.epoch,
         "assignor": group.assignor,
-        "members": [_member(member) for member in group.members],
+        "members": [_member(member) | {"name": names[member.member_id]} for member in group.members],
+        "topics": sorted({each.topic for each in lag.partitions}),
         **_totals(lag),
         "total": len(lag.partitions),
         "offset": offset,
@@ -135,13 +138,6 @@ def _member(member: Member) -> Json:
         "assigned": by_topic(member.partitions),
     }
     return row if member.subscribed is None else {**row, "epoch": member.epoch, "subscribed": member.subscribed}
-
-
-def by_topic(partitions: Iterable[TopicPartition]) -> Assigned:
-    assigned: Assigned = {}
-    for topic, index in partitions:
-        assigned.setdefault(topic, []).append(index)
-    return assigned
 
 
 def _add_ages(rows: list[Json], now_ms: int) -> Operation[None]:

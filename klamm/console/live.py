@@ -40,11 +40,12 @@ def keep_up_to_date(cluster: Cluster, stream: EventStream, requests: list[Watche
                 try:
                     value = yield from watched.read()
                 except (ConsoleError, KafkaError) as error:
-                    value = {"error": for_page(error).message}
+                    value = for_page(error).body
                 text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
                 if text != sent[number]:
                     sent[number] = text
                     stream.send_text(str(number), text)
+            stream.tick()
             yield from stream.drained()
             yield cluster.delay(every_ms)
     finally:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.console.errors import with_warnings
+from klamm.console.errors import with_gaps
 from klamm.console.peers import left_out
 from klamm.observations.extraction import BrokerLog, extract
 from klamm.observations.facts import Facts, merged
@@ -56,11 +56,11 @@ class Observations:
         for other in others.values():
             parts.append(Facts.from_json(other))
             yield
-        warnings = left_out(self._broker, others, "requests")
-        if warnings:
+        gaps = left_out(self._broker, others, "requests")
+        if gaps:
             parts.append(Facts(real_time.monotonic()))  # the fetches and commits at the other brokers are unknown
         observations = yield from self._client.for_user(parameters.request).run(observe(merged(parts), now_s))
-        result = with_warnings({"observations": observations}, warnings)
+        result = with_gaps({"observations": observations}, gaps)
         self._kept[user] = _Kept(now_s + _KEPT_FACTOR * (real_time.monotonic() - now_s), acls, result)
         return result
 

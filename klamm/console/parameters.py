@@ -96,6 +96,14 @@ class Parameters:
         except ValueError as error:
             raise ConsoleError(400, str(error)) from None
 
+    def allowed_gaps(self) -> Allowed:
+        """Return whether the query parameter `allow` permits an incomplete result."""
+        names = self.text("allow", "")
+        try:
+            return Allowed(parse_kinds([names] if names else [], [Kind.INCOMPLETE]), "allow={}")
+        except ValueError as error:
+            raise ConsoleError(400, str(error)) from None
+
     def flag(self, name: str) -> bool:
         value = self.get(name)
         if value not in (*_YES, *_NO):

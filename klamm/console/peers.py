@@ -9,7 +9,7 @@ from klamm.http.client import HttpClient
 from klamm.http.message import Request
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping
+    from collections.abc import Callable, Collection, Mapping
 
     from klamm.runtime.clock import Clock
     from klamm.runtime.network import Network
@@ -32,14 +32,16 @@ class Peers:
         self._addresses = addresses
         self._client = HttpClient(network, clock, _TIMEOUT_MS, headers)
 
-    def ask(self, path: str, query: str) -> Work[dict[int, dict[str, Any]]]:
+    def ask(self, path: str, query: str | Callable[[int], str]) -> Work[dict[int, dict[str, Any]]]:
         """Send a GET request to all other consoles, and return the successful responses by broker id.
 
-        The query gets `local=true`, so that the other consoles do not forward the request again.
+        `query` may be a function of the broker id. It gets `local=true`, so that the other consoles do not forward the
+        request again.
         """
-        query = f"{query}&local=true" if query else "local=true"
-        request = Request("GET", path, query)
-        sent = {broker_id: self._client.send(*address, request) for broker_id, address in self._addresses.items()}
+        sent = {}
+        for broker_id, address in self._addresses.items():
+            own = query if isinstance(query, str) else query(broker_id)
+            sent[broker_id] = self._client.send(*address, Request("GET", path, f"{own}&local=true".lstrip("&")))
         responses = {}
         for broker_id, reply in sent.items():
             try:
@@ -52,6 +54,6 @@ class Peers:
 
 
 def left_out(broker: Broker, responded: Collection[int], what: str) -> list[str]:
-    """Return a warning for each other broker that has not responded. `what` is its part, such as "connections"."""
+    """Return a gap's text for each other broker that has not responded. `what` is its part, such as "connections"."""
     missing = sorted(broker.metadata.image.cluster.brokers.keys() - {broker.node_id, *responded})
     return [f"no console has responded for broker {each}, so its {what} are left out" for each in missing]

@@ -1,66 +1,106 @@
-"""The history of group events (joins, leaves, rebalances) across all brokers."""
+"""The rebalances and the latest group events of all brokers. `rebalance_history.py` computes the rebalances."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlencode
 
-from klamm.client.groups import assigned_partitions
-from klamm.console.errors import with_warnings
-from klamm.console.groups import Assigned, by_topic
+from klamm.console.errors import with_gaps
 from klamm.console.peers import left_out
+from klamm.console.rebalance_history import RUNNING, rebalances_of, sentence
+from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
-    from klamm.console.cluster import Cluster
     from klamm.console.parameters import Parameters
     from klamm.console.peers import Peers
-    from klamm.coordinators.groups.group_events import GroupEvent
+    from klamm.coordinators.groups.group_history import GroupHistory
     from klamm.runtime.steps import Work
+    from klamm.server.broker import Broker
 
 Json = dict[str, Any]
 
+_ROWS_MAX: Final = 1000
+
 
 class Rebalances:
-    def __init__(self, cluster: Cluster, peers: Peers) -> None:
-        self._cluster, self._peers = cluster, peers
+    def __init__(self, broker: Broker, peers: Peers) -> None:
+        self._broker, self._peers = broker, peers
+        self._computed: dict[str, tuple[int, list[Json]]] = {}
+        """Each group's rebalances, with the number of the last event in them."""
 
     def page(self, parameters: Parameters) -> Work[Json]:
-        """List the latest events of one group or of all groups, oldest first."""
-        group, limit = parameters.text("group", ""), parameters.number("limit", 500, 1, 2000)
-        events = self._cluster.broker.groups.events
-        rows = [self.row(event) for event in events.after(parameters.number("after", 0), group or None)]
-        warnings = []
-        if not parameters.flag("local"):
-            others = yield from self._peers.ask("/api/rebalances", urlencode({"group": group, "limit": limit}))
-            warnings = left_out(self._cluster.broker, others, "rebalances")
+        """List the rebalances of `group`, or of the groups whose names contain `search`, newest first."""
+        group, search = parameters.text("group", ""), parameters.text("search", "")
+        is_local = parameters.flag("local")
+        offset = parameters.number("offset", 0, high=1 << 31)
+        limit = parameters.number("limit", 100, 1, 1 << 32 if is_local else _ROWS_MAX)
+        rows = yield from self._own(group, search.casefold())
+        total, gaps, history = len(rows), [], self._history()
+        is_cut = history is not None and history.has_dropped
+        warnings = [f"broker {self._broker.node_id} no longer has its oldest group events"] if is_cut else []
+        if not is_local:
+            query = urlencode({"group": group, "search": search, "limit": offset + limit})
+            others = yield from self._peers.ask("/api/rebalances", query)
+            gaps = left_out(self._broker, others, "rebalances")
             for other in others.values():
-                rows += other["events"]
-            rows.sort(key=lambda row: row["time"])
-        result = {"events": rows[-limit:], "last": events.last, "broker": self._cluster.broker.node_id}
-        return with_warnings(result, warnings)
+                rows += other["rebalances"]
+                total += other["total"]
+                warnings += other["warnings"]
+        rows.sort(key=lambda row: (row["start"], row["number"]), reverse=True)
+        result = {"total": total, "offset": offset, "rebalances": rows[offset : offset + limit], "warnings": warnings}
+        return with_gaps(result, gaps)
 
-    def row(self, event: GroupEvent) -> Json:
-        return {
-            "number": event.number,
-            "broker": self._cluster.broker.node_id,
-            "time": event.time_ms,
-            "group": event.group_id,
-            "kind": event.kind,
-            "text": event.text,
-            "member": event.member_id,
-            "client": event.client_id,
-            "epoch": event.epoch,
-            "holders": [
-                {"member": holder.member_id, "client": holder.client_id, "assigned": self._assigned(holder.assigned)}
-                for holder in event.holders
-            ],
-        }
+    def _history(self) -> GroupHistory | None:
+        return self._broker.groups.events.history if self._broker.has_groups else None
 
-    def _assigned(self, assigned: Any) -> Assigned:
-        if isinstance(assigned, bytes):
-            return by_topic(assigned_partitions(assigned))
-        if not isinstance(assigned, Mapping):
-            return {}
-        names = self._cluster.image.topics.by_id
-        return {names[key].name: sorted(indexes) for key, indexes in assigned.items() if key in names}
+    def _own(self, group: str, search: str) -> Work[list[Json]]:
+        history, node_id = self._history(), self._broker.node_id
+        groups = {} if history is None else history.groups
+        self._computed = {key: value for key, value in self._computed.items() if key in groups}
+        rows: list[Json] = []
+        for group_id in [key for key in groups if group in ("", key) and search in key.casefold()]:
+            if not (changes := groups.get(group_id)):
+                continue
+            number, found = self._computed.get(group_id, (0, []))
+            if number != changes[-1].number:
+                found = [
+                    row | {"id": f"{node_id}-{row['number']}", "group": group_id} for row in rebalances_of([*changes])
+                ]
+                self._computed[group_id] = changes[-1].number, found
+                yield
+            rows += found
+            if found and found[-1]["outcome"] == RUNNING and not self._coordinates(group_id):
+                rows[-1] = found[-1] | {"outcome": "interrupted"}
+        return rows
+
+    def _coordinates(self, group_id: str) -> bool:
+        try:
+            return group_id in self._broker.groups.runtime.shard(group_id).groups
+        except KafkaError:
+            return False
+
+    def events(self, parameters: Parameters) -> Json:
+        """Return this broker's group events since the event `after`, as rows for the activity feed."""
+        parameters.flag("local")
+        return self.events_after(None if parameters.text("after", "") == "" else parameters.number("after"))
+
+    def events_after(self, number: int | None) -> Json:
+        """Without a `number`, return only that of the last event."""
+        if not self._broker.has_groups:
+            return {"last": 0, "rows": []}
+        events = self._broker.groups.events
+        if number is not None and number > events.last:  # this broker has restarted
+            number = 0
+        new = [] if number is None else events.after(number)
+        rows: list[Json] = [
+            {
+                "type": "group",
+                "time": event.time_ms,
+                "group": event.group_id,
+                "text": sentence(event.kind, event.text, event.client_id or event.member_id),
+            }
+            for event in new
+        ]
+        if number is not None and new and new[0].number > number + 1:
+            rows.insert(0, {"type": "gap", "time": new[0].time_ms, "text": "Some events of groups are left out"})
+        return {"last": events.last, "rows": rows}

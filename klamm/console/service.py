@@ -65,7 +65,7 @@ class ConsoleService(HttpService):
     ) -> None:
         addresses = {key: value for key, value in (others or {}).items() if key != broker.node_id}
         peers = Peers(addresses, network, broker.clock, own_headers)
-        self._registry = registry
+        self._registry, broker.keeps_group_history = registry, True
         schemas = None if registry is None else registry.respond
         self._api: ConsoleApi | None = None
         self.own_writes = OwnWrites()
@@ -95,6 +95,8 @@ class ConsoleService(HttpService):
 
         Exports are authorized up front, because a download cannot report an error once it has started.
         """
+        if not request.path.startswith("/api/"):
+            return []  # `sign_in.py` checks the requests for pages, because its refusal has a way out
         needed = [*super().needs(request)]
         if self._registry is not None and (inner := for_registry(request)) is not None:
             needed += self._registry.needs(inner)

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client.completeness import partition_names
 from klamm.client.offsets import EARLIEST, LATEST, MAX_TIMESTAMP
 from klamm.client.topics import log_sizes
-from klamm.console.errors import ConsoleError, with_warnings
+from klamm.console.errors import ConsoleError, with_gaps
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.uuids import uuid_text
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.runtime.reply import Reply
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
     from klamm.console.parameters import Parameters
     from klamm.kproto.request import TopicPartition
-    from klamm.metadata.image.topics import TopicImage
+    from klamm.metadata.image.topics import TopicImage, TopicsImage
     from klamm.runtime.steps import Work
 
 Json = dict[str, Any]
@@ -62,6 +63,7 @@ class Snapshot(NamedTuple):
     time_ms: float
     topics: dict[str, TopicState]
     unread: set[TopicPartition]
+    image: TopicsImage
     is_outdated: bool = False
 
 
@@ -78,10 +80,10 @@ class Topics:
         self._cluster = cluster
         self._snapshots: deque[Snapshot] = deque()
         self._taking: Reply[Snapshot] | None = None
-        self._last_records: dict[str, _LastRecord] = {}
+        self._last_records: dict[bytes, _LastRecord] = {}
         """A cache of each topic's latest record timestamp.
 
-        It maps a topic name to the value of `TopicState.end` at the time of the lookup, and the timestamp that was
+        It maps a topic id to the value of `TopicState.end` at the time of the lookup, and the timestamp that was
         found.
         """
 
@@ -96,7 +98,7 @@ class Topics:
         """Return the state of all topics, reusing a recent snapshot if there is one."""
         now_ms = self._cluster.broker.clock.monotonic_ms()
         last = self._snapshots[-1] if self._snapshots else None
-        if last is not None and now_ms - last.time_ms < _FRESH_MS and not last.is_outdated:
+        if last is not None and now_ms - last.time_ms < _FRESH_MS and self._is_current(last):
             return last
         if self._taking is not None:
             return (yield self._taking)  # type: ignore[no-any-return]
@@ -110,12 +112,17 @@ class Topics:
             self._taking = None
         while len(self._snapshots) > 1 and self._snapshots[1].time_ms <= now_ms - _RATE_MS:
             self._snapshots.popleft()
+        if self._snapshots and self._snapshots[0].time_ms < now_ms - 3 * _RATE_MS:  # no page was open in between
+            self._snapshots.popleft()
         self._snapshots.append(snapshot)
         taking.resolve(snapshot)
         return snapshot
 
+    def _is_current(self, snapshot: Snapshot) -> bool:
+        return not snapshot.is_outdated and snapshot.image is self._cluster.image.topics
+
     def _read_all(self, now_ms: float) -> Work[Snapshot]:
-        broker, states = self._cluster.broker, dict[str, TopicState]()
+        broker, image, states = self._cluster.broker, self._cluster.image.topics, dict[str, TopicState]()
         for part in in_parts(list(broker.replicas), _PER_STEP):
             for partition in part:
                 log, before = partition.log, states.get(partition.topic, NOTHING)
@@ -126,7 +133,7 @@ class Topics:
                 )
             yield
         is_alone = len(self._cluster.image.cluster.brokers) <= 1
-        return Snapshot(now_ms, states, set() if is_alone else (yield from self._read_others(states)))
+        return Snapshot(now_ms, states, set() if is_alone else (yield from self._read_others(states)), image)
 
     def _read_others(self, states: dict[str, TopicState]) -> Work[set[TopicPartition]]:
         """Add the partitions that other brokers lead to `states`, and return those that cannot be read."""
@@ -159,11 +166,16 @@ class Topics:
         return unread
 
     def _rate(self, name: str, state: TopicState) -> float | None:
-        """Return a topic's records per second, or None until two snapshots contain the topic."""
+        """Return a topic's records per second, or None until two snapshots have read all of the same topic."""
         first, last = self._snapshots[0], self._snapshots[-1]
-        if first is last or name not in first.topics:
+        before, topic = first.image.by_name.get(name), last.image.by_name.get(name)
+        if first is last or before is None or topic is None or before.topic_id != topic.topic_id:
             return None
-        return max(state.end - first.topics[name].end, 0) * 1000 / (last.time_ms - first.time_ms)
+        if (unread := first.unread or last.unread) and any(
+            (name, index) in unread or (name, index) in last.unread for index in topic.partitions
+        ):
+            return None
+        return max(state.end - first.topics.get(name, NOTHING).end, 0) * 1000 / (last.time_ms - first.time_ms)
 
     # -- lists
 
@@ -196,7 +208,7 @@ class Topics:
             "topics": [self._row(topic, snapshot, last.get(topic.name)) for topic in shown],
         }
         listed = set(names)
-        return with_warnings(result, _left_out({(name, index) for name, index in snapshot.unread if name in listed}))
+        return with_gaps(result, _left_out({(name, index) for name, index in snapshot.unread if name in listed}))
 
     def _row(self, topic: TopicImage, snapshot: Snapshot, last_ms: int | None) -> Json:
         state = snapshot.topics.get(topic.name, NOTHING)
@@ -205,6 +217,7 @@ class Topics:
         partitions = topic.partitions.values()
         return {
             "name": topic.name,
+            "id": uuid_text(topic.topic_id),
             "partitions": len(topic.partitions),
             "replicas": max((len(partition.replicas) for partition in partitions), default=0),
             "records": state.records,
@@ -222,7 +235,7 @@ class Topics:
         wanted: list[tuple[str, int]] = []
         for topic in topics:
             state = snapshot.topics.get(topic.name, NOTHING)
-            known = self._last_records.get(topic.name)
+            known = self._last_records.get(topic.topic_id)
             is_current = known is not None and known.end == state.end
             if state.records and not is_current:
                 wanted += [
@@ -234,14 +247,16 @@ class Topics:
         times: dict[str, int] = {}
         for (name, _), row in latest.items():
             times[name] = max(times.get(name, 0), row.timestamp)
-        for name, time_ms in times.items():
-            self._last_records[name] = _LastRecord(snapshot.topics.get(name, NOTHING).end, time_ms)
-        for name in self._last_records.keys() - self._cluster.image.topics.by_name.keys():
-            del self._last_records[name]
+        for topic in topics:
+            if topic.name in times:
+                end = snapshot.topics.get(topic.name, NOTHING).end
+                self._last_records[topic.topic_id] = _LastRecord(end, times[topic.name])
+        for topic_id in self._last_records.keys() - self._cluster.image.topics.by_id.keys():
+            del self._last_records[topic_id]
         return {
-            topic.name: self._last_records[topic.name].time_ms
+            topic.name: self._last_records[topic.topic_id].time_ms
             for topic in topics
-            if topic.name in self._last_records and snapshot.topics.get(topic.name, NOTHING).records
+            if topic.topic_id in self._last_records and snapshot.topics.get(topic.name, NOTHING).records
         }
 
     # -- one topic
@@ -272,7 +287,7 @@ class Topics:
             )
         unread = {(name, index) for name, index in snapshot.unread if name == topic.name} | (keys - ends.keys())
         result = {**self._row(topic, snapshot, last.get(topic.name)), "offset": offset, "rows": rows}
-        return with_warnings(result, _left_out(unread))
+        return with_gaps(result, _left_out(unread))
 
     def settings(self, parameters: Parameters) -> Json:
         """List all configs of a topic, overrides first."""

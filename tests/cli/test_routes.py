@@ -204,7 +204,8 @@ def test_an_export_names_the_partitions_that_have_no_leader():
         path = "/api/export?topic=split&format=jsonl&start=oldest"
         assert "Warning" not in console.ask(path).headers
         cluster.nodes[2].stop()
-        wait_until(lambda: "no leader" in console.ask(path).headers.get("Warning", ""))
+        wait_until(lambda: "no leader" in console.ask(f"{path}&allow=incomplete").headers.get("Warning", ""))
+        assert console.ask(path).status == 503
 
 
 @pytest.mark.parametrize("start", ["# a comment\n\n[[topics]]\nname = 't'\n", "topics.t = 1\n", '{"topics": {"t": 1}}'])

@@ -93,7 +93,7 @@ def test_a_broker_and_the_sources_of_its_settings() -> None:
         async with protected(**{"broker.rack": "east", "message.max.bytes": "1000"}) as node:
             page = (await ask(node, "brokers"))[1]
             (row,) = page["nodes"]
-            assert (page["controller"], page["problem"]) == (row["id"], None)
+            assert (page["controller"], page.get("incomplete")) == (row["id"], None)
             assert (row["roles"], row["state"], row["rack"]) == (["broker", "controller"], "up", "east")
             assert row["leaders"] == row["replicas"] == page["partitions"] > 0 < row["size"]
             assert node.node.bootstrap_servers in row["listeners"].values()

@@ -63,10 +63,12 @@ def lookup_of(*timestamps):
 @pytest.mark.parametrize("timestamp", [EARLIEST, LATEST, TIME_MS])
 def test_a_failure_in_any_lookup_of_a_scan_is_named(console, time_out, timestamp):
     time_out(lookup_of(timestamp))
-    assert console.ask(f"/api/records?{SINCE}").json["warnings"] == [
-        "partitions that cannot be read from their leader are left out: 0"
-    ]
-    assert "that cannot be read from their leader: 0" in console.ask(f"/api/export?{SINCE}").headers["Warning"]
+    gap = "partitions that cannot be read from their leader are left out: 0"
+    for route in "records", "records/stream", "export":
+        refusal = console.ask(f"/api/{route}?{SINCE}")
+        assert (refusal.status, refusal.json["error"]) == (503, f"{gap}. To go on anyway: allow=incomplete")
+    assert console.get("records", topic="orders", start=f"time:{TIME_MS}", allow="incomplete")["incomplete"] == [gap]
+    assert gap in console.ask(f"/api/export?{SINCE}&allow=incomplete").headers["Warning"]
 
 
 @pytest.mark.parametrize(
@@ -81,13 +83,24 @@ def test_a_frozen_leader_costs_one_timeout(console, time_out, path):
 
 def test_the_next_group_list_asks_the_leader_again(console, time_out):
     failed = time_out(lambda request: not failed and lookup_of(EARLIEST)(request))
-    assert [[row["lag"] for row in console.get("groups")["groups"]] for _ in range(2)] == [[None] * 3, [1] * 3]
+    assert [[row["lag"] for row in console.ask("/api/groups").json["groups"]] for _ in range(2)] == [
+        [None] * 3,
+        [1] * 3,
+    ]
 
 
 def test_an_export_is_aborted_if_a_leader_fails_after_the_headers(console, time_out):
     time_out(lambda request: type(request).__name__ == "FetchRequest")
     with pytest.raises((http.client.IncompleteRead, ConnectionError)):
         console.ask("/api/export?topic=orders")
+
+
+def test_an_export_is_aborted_at_the_limit_that_the_user_has_not_set(cluster, console):
+    cluster.produce("long", values=["a", "b", "c"])
+    with patch("klamm.console.records.api._EXPORT_MAX", 2):
+        assert console.ask("/api/export?topic=long&format=jsonl&limit=2").body.count(b"\n") == 2
+        with pytest.raises((http.client.IncompleteRead, ConnectionError)):
+            console.ask("/api/export?topic=long")
 
 
 def test_an_export_goes_on_after_records_that_retention_has_just_deleted(cluster, console):

@@ -77,14 +77,16 @@ def test_fields_of_json() -> None:
         (text, "value.a.none", None),
         (text, "value.id.deeper", None),
         (text, "headers.trace", '"ab"'),
+        (text, "headers.twice", '["a",null]'),
         (text[:15], "value.id", "?"),
         (text[:-6], "value.idle", "?"),
         (text[:-6], "value.a.none", None),
         (text[:-6], "value.id", "12345678901234567890.10"),
         ("[" * 20_000, "value[0][0]", "?"),
     ]
+    headers = [["twice", "a"], ["trace", "ab"], ["twice", None]]
     calls = [
-        [{"value": {"kind": "json", "text": shown, "cut": shown != text}, "headers": [["trace", "ab"]]}, column]
+        [{"value": {"kind": "json", "text": shown, "cut": shown != text}, "headers": headers}, column]
         for shown, column, _ in cases
     ]
     assert called("columns.js", "page.fieldOf", calls) == [field for _, _, field in cases]
@@ -120,14 +122,21 @@ def test_a_record_is_sent_again_as_it_was(console: Console) -> None:
     assert [record["raw"] for record in stored(console, "unedited")] == [record["raw"] for record in originals] * 2
 
 
-def test_the_form_offers_the_way_out_of_a_refusal(console: Console) -> None:
-    console.post("topics", name="guarded")
-    registered(console, "guarded-value", "long")
-    body = {"topic": "guarded", "value": "tea", "timestamp": 1}
-    message = console.ask("/api/records", json.dumps(body).encode(), Content_Type="application/json").json["error"]
-    refusal, other = called("produce.js", "page.refusalOf", [[message, []], ["no such topic", []]])
-    assert "allow" not in refusal["problem"] and other["allow"] is None
-    assert console.post("records", **body, allow=refusal["allow"])["count"] == 1
+@pytest.mark.parametrize(
+    ("edit", "expected"),
+    [
+        ("", [2, "base64"]),
+        ("draft.key.text = 'other'", [None, "base64"]),
+        ("draft.key.text = 'other'; draft.partition = '1'", [1, "base64"]),
+        ("draft.copies = 2", [2, "text"]),
+    ],
+)
+def test_a_record_that_is_sent_again_follows_its_edits(edit, expected) -> None:
+    parts = {"key": {"kind": "text", "text": "k"}, "value": {"kind": "text", "text": "{{n}}"}}
+    record = parts | {"partition": 2, "headers": [], "raw": {"key": "aw==", "value": "e3tufX0="}}
+    edited = f"(record) => {{ const draft = page.draftOf(record); {edit}; return page.bodyOf('t', draft); }}"
+    (body,) = called("draft.js", edited, [[record]])
+    assert [body["partition"], body["value"]["format"]] == expected
 
 
 def test_an_edit_keeps_the_rest(console: Console) -> None:
@@ -179,22 +188,43 @@ def test_each_command_to_copy_makes_the_same_record(console: Console) -> None:
         assert found == expected * (1 + len(offer)), body["topic"]
 
 
-def test_a_rebalance_without_an_assignment_has_an_outcome() -> None:
-    steps = ["join a", "rebalance", "join b", "rebalance", "assign", "leave a", "rebalance", "leave b", "rebalance"]
-    events = [
-        {"group": "g", "time": 1 + 100 * index, "kind": step.split()[0], "member": step[-1], "holders": []}
-        for index, step in enumerate(steps)
+def test_the_trend_of_a_lag() -> None:
+    def teeth(second):  # 100 records a second, committed every 5 s
+        return 100 * (second % 5) + 30
+
+    lags = {
+        "steady": teeth,
+        "falling behind": lambda second: teeth(second) + 50 * second,
+        "catching up, about 30 s to go": lambda second: 7000 - 100 * second,
+        "caught up": lambda second: max(100 - 10 * second, 0),
+        "": lambda second: None if second == 36 else 100 * second,
+    }
+    calls = [[[[1000 * second, lag(second)] for second in range(0, 41, 2)]] for lag in lags.values()]
+    assert called("chart.js", "page.lagTrend", calls) == list(lags)
+
+
+def test_a_record_list_marks_gaps_holds_new_records_and_drops_deleted_ones() -> None:
+    def rows(*offsets):
+        return [{"partition": 0, "offset": offset} for offset in offsets]
+
+    scan = [("begin", None), ("rows", rows(1, 0)), ("done", {"complete": True})]
+    new = ("new", {"rows": rows(8, 9), "gaps": ["6 left out"]})
+    cases = [
+        ([*scan, new], False, [9, 8, "6 left out", 1, 0]),
+        ([*scan, new], True, [1, 0]),
+        ([*scan, new, ("release", None)], True, [9, 8, "6 left out", 1, 0]),
+        ([*scan, ("starts", {"0": 1})], False, [1]),
+        ([*scan, new, ("begin", None), ("done", {"complete": True})], False, []),
     ]
-    newest = "(events) => page.rebalancesOf(events)[0].outcome"
-    assert called("rebalances.js", newest, [[events[:7]], [events]]) == ["?", "no members are left"]
+    shown = """(events, isHeld) => events
+      .reduce((list, [name, value]) => page.after(list, { name, value, isNewest: true, isHeld }), page.UNREAD)
+      .rows.map((row) => row.gap ?? row.offset)"""
+    assert called("record_list.js", shown, [list(case[:2]) for case in cases]) == [case[2] for case in cases]
 
 
-def test_the_warning_of_the_observations_is_shown_without_observations() -> None:
-    source = (PAGES / "observations.js").read_text().replace('import { api, useLive } from "./api.js";', "")
-    source = source.replace('from "./', f'from "{PAGES.as_uri()}/')
-    assert result_of(f"""{source}
-let shown;
-const api = () => "", useLive = () => [[shown]];
-const pages = [null, {{ observations: [] }}, {{ observations: [], warnings: ["broker 3"] }}];
-console.log(JSON.stringify(pages.map((page) => ((shown = page), Observations()?.props.of.warnings ?? null))));
-""") == [None, None, ["broker 3"]]
+def test_the_registry_s_errors_are_reduced_to_their_reasons(console: Console) -> None:
+    registered(console, "reasons", "long")
+    body = json.dumps({"schema": '"string"'}).encode()
+    refusal = console.ask("/api/registry/subjects/reasons/versions", body, Content_Type="application/json")
+    ((reason,),) = called("schema.js", "page.reasonsIn", [[refusal.json["message"]]])
+    assert reason.startswith("The type") and "errorType" not in reason

@@ -46,10 +46,9 @@ def test_the_reason_of_a_rebalance(console: Console) -> None:
     with WireClient(console.ready["bootstrap_servers"], client_id="late") as client:
         member_id = client.ask_newest(join_request("joined"), JoinGroupResponse).member_id
         assert client.ask_newest(join_request("joined", member_id), JoinGroupResponse).error_code == 0
-    events = console.get("rebalances", group="joined")["events"]
-    assert [event["kind"] for event in events] == ["join", "rebalance", "generation"]
-    assert (events[0]["client"], events[0]["member"]) == ("late", member_id)
-    assert member_id in events[1]["text"]
+    (rebalance,) = console.get("rebalances", search="OINE")["rebalances"]
+    assert (rebalance["group"], rebalance["causes"], rebalance["outcome"]) == ("joined", ["late joins"], "running")
+    assert console.get("rebalances", group="oine")["total"] == 0
 
 
 def test_connections_name_their_clients(console: Console) -> None:

@@ -119,7 +119,9 @@ const features = {
     await button(page, "Send").click();
     await see("0 committed records sent");
     await post("topic/settings", { name: "narrow", settings: { "max.message.bytes": "100000" } });
-    await button(page, "Send the rest").click();
+    await button(page, "Preview the rest").click();
+    await see("4 committed records would be sent");
+    await button(page, "Send").click();
     await see("4 committed records sent");
   },
   async "groups: lag, and offsets reset with the present ones shown"(page, see) {
@@ -142,9 +144,11 @@ const features = {
     await page.getByLabel("Compare").selectOption("1");
     await page.locator(".added", { hasText: '"name": "name"' }).waitFor();
     await page.getByRole("button", { name: "New version" }).click();
-    await see("Compatible");
+    await see("This is version 2");
     await page.getByLabel("Schema", { exact: true }).fill(schema(ID, { name: "age", type: "int" }).schema);
     await see("Not compatible");
+    await page.getByLabel("Schema", { exact: true }).fill(schema(NAME).schema);
+    await page.getByText("Compatible", { exact: true }).waitFor();
   },
   async "copy: the view as a command"(page, see) {
     await page.goto(`${console_}topic?name=orders&start=oldest`);
@@ -259,7 +263,7 @@ const features = {
     await page.locator("summary", { hasText: "Copy as" }).click();
     await button(page, "curl").click();
     await page.locator("summary", { hasText: "Export" }).click();
-    const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "CSV" }).click()]);
+    const [download] = await Promise.all([page.waitForEvent("download"), button(page, "CSV").click()]);
     assert.match(require("node:fs").readFileSync(await download.path(), "utf8"), /for all/);
     await page.getByLabel("Filter").press("Control+v");
     assert.equal(await page.getByLabel("Filter").inputValue(), `curl '${root}api/records?topic=windows&start=newest'`);
@@ -284,7 +288,7 @@ const features = {
     await row.waitFor();
     await page.goto(`${console_}acls?resource=orders`);
     await row.getByRole("button", { name: "Delete" }).click();
-    await button(page, "Delete it?").click();
+    await button(page, "Delete the ACL").click();
     await row.waitFor({ state: "detached" });
     assert.deepEqual((await get("acls")).acls.map((acl) => acl.operation), ["READ"]);
   },
@@ -296,11 +300,11 @@ const features = {
     console.log(JSON.stringify({ mistake: HTML }));
     await section.getByText(`10 producers of client ${HTML} have connected`).waitFor();
   },
-  async "empty: with two clicks"(page, see) {
+  async "empty: after a question"(page, see) {
     await page.goto(`${console_}topic?name=orders`);
     await page.locator(".head summary", { hasText: "Change" }).click();
     await page.getByRole("button", { name: "Empty" }).click();
-    await page.getByRole("button", { name: "Delete all records?" }).click();
+    await page.getByRole("button", { name: "Delete all records" }).click();
     await see("There are no records here.");
   },
 };

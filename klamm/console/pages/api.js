@@ -1,11 +1,13 @@
-// Requests to the console's API, and the address of the present view.
+// Requests to the console's API, the values that they keep current, and the address of the present view.
 
-import { useCallback, useEffect, useRef, useState } from "./vendor/preact-htm.js";
+import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "./vendor/preact-htm.js";
 
 // A proxy may serve klamm under a path, so all addresses are relative to that of the page, /console/VIEW.
 export const url = (path) => new URL(`..${path}`, location.href).href;
 
 const JSON_TYPE = { "Content-Type": "application/json" };
+const NO_CONNECTION = "There is no connection to klamm. Check that it is running.";
+const IN_DOUBT = "The connection to klamm failed before it answered, so this may or may not have been done. Check that before you try again.";
 
 export function query(parameters) {
   const found = new URLSearchParams();
@@ -18,41 +20,82 @@ export function query(parameters) {
 
 export const api = (path, parameters = {}) => `/api/${path}${query(parameters)}`;
 
-async function checked(response) {
-  if (response.ok) return response.status === 204 ? null : response.json();
+// The pages take incomplete results, and mark what is missing.
+const allowingGaps = (path) => `${path}${path.includes("?") ? "&" : "?"}allow=incomplete`;
+
+// State that outlives components. `use` returns the value, and renders the component again when it changes.
+export function shared(value) {
+  const listeners = new Set();
+  const store = {
+    value,
+    set(next) {
+      store.value = next;
+      for (const listener of [...listeners]) listener();
+    },
+    use() {
+      const [, setRound] = useState(0);
+      useLayoutEffect(() => {
+        const changed = () => setRound((before) => before + 1);
+        listeners.add(changed);
+        return () => listeners.delete(changed);
+      }, [store]);
+      return store.value;
+    },
+  };
+  return store;
+}
+
+// An error has the response's `status` and `body`. Without a response, its status is 0.
+const failure = (message, status, body = {}) => Object.assign(new Error(message), { status, body });
+
+// Returns a successful response, and throws a failure otherwise.
+export async function request(path, options, lost = NO_CONNECTION) {
+  const response = await fetch(url(path), options).catch(() => Promise.reject(failure(lost, 0)));
+  if (response.ok) return response;
   const isText = response.headers.get("Content-Type")?.startsWith("text/plain");
   const body = isText ? { error: await response.text() } : await response.json().catch(() => ({}));
-  throw new Error(body.error || body.message || `${response.status} ${response.statusText}`);
+  throw failure(body.error || body.message || `klamm has answered with status ${response.status}.`, response.status, body);
 }
 
-export const get = async (path, signal) => checked(await fetch(url(path), { signal }));
-
-export async function send(path, value, method = "POST") {
-  const body = value === undefined ? undefined : JSON.stringify(value);
-  return checked(await fetch(url(path), { method, body, headers: JSON_TYPE }));
+async function json(path, options, lost = NO_CONNECTION) {
+  const response = await request(path, options, lost);
+  return response.status === 204 ? null : response.json().catch(() => Promise.reject(failure(lost, 0)));
 }
 
-export const reasonOf = (error) => (error instanceof TypeError ? "no connection to klamm" : error.message);
+export const get = (path, signal) => json(path, { signal });
+
+// A POST request that changes nothing, such as a preview.
+export const ask = (path, value, signal) => json(path, { method: "POST", body: JSON.stringify(value), headers: JSON_TYPE, signal });
+
+// A request that changes something.
+export const send = (path, value, method = "POST") => json(path, { method, body: JSON.stringify(value), headers: JSON_TYPE }, IN_DOUBT);
+
+// --- streams
 
 const FIRST_PAUSE_MS = 10;
+const POLL_TIMEOUT_MS = 10000;
+const RECONNECT_MS = 1000;
+const wait = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
-// Call `onEvent(name, value)` for each event of a stream, until it ends. Short requests collect the events: a browser has
+// Calls `onEvent(name, value)` for each event of a stream, until it ends. Short requests collect the events: a browser has
 // only six connections for all of its windows. The pauses between them grow to `pauseMs`.
-export async function stream(path, onEvent, signal, pauseMs = 250) {
-  let poll = await send("/api/polls", { path });
+async function stream(path, onEvent, signal, pauseMs) {
+  let poll = await ask("/api/polls", { path }, AbortSignal.timeout(POLL_TIMEOUT_MS));
   const body = JSON.stringify({ id: poll.id });
   const end = () => poll.done || fetch(url("/api/polls/end"), { method: "POST", body, headers: JSON_TYPE, keepalive: true }).catch(() => {});
   addEventListener("pagehide", end);
   try {
+    if (!signal.aborted) onEvent("begin");
     for (let pause = FIRST_PAUSE_MS; !signal.aborted; pause = Math.min(pause * 1.5, pauseMs)) {
       for (const event of poll.events.split("\n\n")) {
         const [, name, data] = /^event: (.*)\ndata: (.*)$/s.exec(event) || [];
         if (name) onEvent(name, JSON.parse(data));
+        else if (event) onEvent("tick");
       }
       if (poll.done) return;
       const isBehind = poll.events.length > 100000;
-      if (!isBehind) await new Promise((resolve) => setTimeout(resolve, pause));
-      if (!signal.aborted) poll = await send("/api/polls/next", { id: poll.id });
+      if (!isBehind) await wait(pause);
+      if (!signal.aborted) poll = await ask("/api/polls/next", { id: poll.id }, AbortSignal.timeout(POLL_TIMEOUT_MS));
     }
   } finally {
     removeEventListener("pagehide", end);
@@ -60,102 +103,108 @@ export async function stream(path, onEvent, signal, pauseMs = 250) {
   }
 }
 
-// A stream while the page is visible. It connects again after an error. `key` null: none.
-export function useStream(key, onEvent, pauseMs) {
+// Reads a stream, and opens it again whenever it ends. Each opening is the event `begin`, because events may have been
+// missed before it. A failure is the event `error`. A new `round` opens it again at once, and a `path` of null closes it.
+export function useStream(path, onEvent, { pauseMs = 250, round = 0 } = {}) {
   const latest = useRef(onEvent);
   latest.current = onEvent;
-  const [problem, setProblem] = useState("");
-  useEffect(() => {
-    if (!key) return undefined;
-    let abort = null;
-    let timer = 0;
-    const begin = async () => {
-      if (document.hidden || abort) return;
-      const current = (abort = new AbortController());
-      try {
-        await stream(key, (name, value) => (setProblem(""), latest.current(name, value)), current.signal, pauseMs);
-      } catch (error) {
-        if (current.signal.aborted) return;
-        setProblem(reasonOf(error));
+  useLayoutEffect(() => {
+    if (!path) return undefined;
+    const abort = new AbortController();
+    const tell = (name, value) => abort.signal.aborted || latest.current(name, value);
+    (async () => {
+      while (!abort.signal.aborted) {
+        await stream(path, tell, abort.signal, pauseMs).catch((error) => tell("error", { error: error.message }));
+        await wait(RECONNECT_MS);
       }
-      if (abort !== current) return;
-      abort = null;
-      timer = setTimeout(begin, 1000);
-    };
-    const end = () => {
-      clearTimeout(timer);
-      if (abort) abort.abort();
-      abort = null;
-    };
-    const changed = () => (document.hidden ? end() : begin());
-    document.addEventListener("visibilitychange", changed);
-    begin();
-    return () => {
-      document.removeEventListener("visibilitychange", changed);
-      end();
-    };
-  }, [key]);
-  return problem;
+    })();
+    return () => abort.abort();
+  }, [path, round]);
 }
 
-// The present values of some paths of the API. Returns [values, problem, reload].
-export function useLive(paths, every = 2000) {
-  const [values, setValues] = useState({});
+export const followed = (name, parameters) => allowingGaps(api(name, parameters));
+
+const isHidden = shared(globalThis.document?.hidden);
+globalThis.document?.addEventListener("visibilitychange", () => isHidden.set(document.hidden));
+const LATE_MS = 4000;
+
+// The present value of a path of the API, while the page is visible. Returns
+// - `value`, unless there is none yet or the cluster reports an error, and `at`, the time when it was last confirmed
+// - `problem`, the error; after a lost connection, `value` stays
+// - `isStale` if `value` may be out of date
+// - `reload`, which asks again at once.
+export function useLive(path, everyMs = 2000) {
+  const [state, setState] = useState({});
   const [round, setRound] = useState(0);
-  const watch = paths.map((path) => `watch=${encodeURIComponent(path)}`).join("&");
-  const key = paths.length ? `/api/live?${watch}&every=${every}${round ? `&round=${round}` : ""}` : null;
-  const problem = useStream(key, (name, value) => {
-    if (name === "error") return;
-    const path = paths[Number(name)];
-    setValues((before) => ({ ...before, [path]: value }));
-  }, every / 2);
-  const found = paths.map((path) => values[path]);
-  const failed = found.find((value) => value && value.error);
-  const reload = useCallback(() => setRound((before) => before + 1), []);
-  return [found, problem || (failed ? failed.error : ""), reload];
+  const isOff = isHidden.use();
+  const update = (changes) => setState((before) => ({ ...(before.path === path && before), path, ...changes }));
+  const watched = api("live", { watch: allowingGaps(path), every: everyMs });
+  useStream(isOff ? null : watched, (name, value) => {
+    if (name === "0") update(value.error ? { value: undefined, problem: value.error } : { value, problem: "" });
+    else if (name === "tick") update({ at: Date.now(), isStale: false });
+    else if (name === "error") update({ problem: value.error, isStale: true });
+  }, { pauseMs: everyMs / 2, round });
+  const current = state.path === path ? state : {};
+  useEffect(() => {
+    const timer = setTimeout(() => update({ isStale: true }), 1.5 * everyMs + LATE_MS);
+    return () => clearTimeout(timer);
+  }, [path, current.at]);
+  return { ...current, reload: useCallback(() => setRound((before) => before + 1), []) };
 }
 
-// A value that is loaded once, and again when the path changes or `reload` is called.
-export function useLoaded(path) {
+// The result of `load(signal)` for a `key`, which is never that of an earlier key. A key of null loads nothing.
+// It is loaded `afterMs` after the key has changed, and again `everyMs` after each result.
+export function useResult(key, load, { afterMs = 0, everyMs = 0 } = {}) {
   const [state, setState] = useState({});
   const [round, setRound] = useState(0);
   useEffect(() => {
-    if (!path) return undefined;
-    const abort = new AbortController();
-    get(path, abort.signal).then(
-      (value) => setState({ path, value }),
-      (error) => abort.signal.aborted || setState({ path, problem: error.message }),
-    );
-    return () => abort.abort();
-  }, [path, round]);
-  const current = state.path === path ? state : {};
-  return [current.value, current.problem || "", useCallback(() => setRound((before) => before + 1), [])];
+    if (key === null) return undefined;
+    const { signal, abort } = aborter();
+    (async () => {
+      await wait(afterMs);
+      while (!signal.aborted) {
+        if (!everyMs || !document.hidden) {
+          const result = await load(signal).then((value) => ({ value }), (error) => ({ problem: error.message, error }));
+          if (!signal.aborted) setState({ key, ...result });
+        }
+        if (!everyMs) return;
+        await wait(everyMs);
+      }
+    })();
+    return abort;
+  }, [key, round]);
+  return { ...(state.key === key && state), reload: useCallback(() => setRound((before) => before + 1), []) };
 }
+
+function aborter() {
+  const controller = new AbortController();
+  return { signal: controller.signal, abort: () => controller.abort() };
+}
+
+export const useLoaded = (path, everyMs = 0) => useResult(path, (signal) => get(path, signal), { everyMs });
 
 // --- addresses
 
-const listeners = new Set();
+const visits = shared(0);
+globalThis.addEventListener?.("popstate", () => visits.set(visits.value + 1));
 
 export const address = (view, parameters = {}) => `${view}${query(parameters)}`;
 
 export function go(path, replaces = false) {
   if (new URL(path, location.href).href !== location.href) history[replaces ? "replaceState" : "pushState"](null, "", path);
-  for (const listener of listeners) listener();
+  visits.set(visits.value + 1);
 }
+
+const present = () => [location.pathname.split("/").pop() || "topics", Object.fromEntries(new URLSearchParams(location.search))];
 
 // The view and the parameters in the address.
 export function useAddress() {
-  const [, setRound] = useState(0);
-  useEffect(() => {
-    const changed = () => setRound((before) => before + 1);
-    listeners.add(changed);
-    addEventListener("popstate", changed);
-    return () => (listeners.delete(changed), removeEventListener("popstate", changed));
-  }, []);
-  const parameters = Object.fromEntries(new URLSearchParams(location.search));
-  return [location.pathname.split("/").pop() || "topics", parameters];
+  visits.use();
+  return present();
 }
 
-// Change some parameters of the address of a view.
-export const change = (view, parameters, changes, replaces = true) =>
-  go(address(view, { ...parameters, ...changes }), replaces);
+// Changes some parameters of the present address.
+export function change(changes) {
+  const [view, parameters] = present();
+  go(address(view, { ...parameters, ...changes }), true);
+}

@@ -1,10 +1,11 @@
 // The frame of all pages.
 
 import { AclsPage } from "./acls.js";
-import { address, useAddress, useLoaded } from "./api.js";
+import { address, useAddress, useLive } from "./api.js";
 import { BrokerPage, BrokersPage } from "./brokers.js";
 import { ConnectionsPage } from "./connections.js";
 import { isUtc, setUtc } from "./format.js";
+import { Confirmation } from "./forms.js";
 import { GroupPage } from "./group.js";
 import { GroupsPage } from "./groups.js";
 import { NowPage } from "./now.js";
@@ -45,7 +46,8 @@ const PARENTS = { topic: "topics", group: "groups", schema: "schemas", broker: "
 
 function App() {
   const [view, parameters] = useAddress();
-  const [cluster] = useLoaded("/api/cluster");
+  const live = useLive("/api/cluster", 3000);
+  const cluster = live.value;
   const [isUtcShown, setShown] = useState(isUtc());
   const Page = VIEWS[view];
   const name = view === "broker" ? `Broker ${parameters.id}` : parameters.name || parameters.id || parameters.subject;
@@ -53,7 +55,10 @@ function App() {
     const entry = MENU.find(([key]) => key === (PARENTS[view] || view));
     document.title = `${name || (entry ? entry[1] : view)} – klamm`;
   }, [view, name]);
-  const changeTimes = () => (setUtc(!isUtcShown), setShown(!isUtcShown));
+  const changeTimes = () => {
+    setUtc(!isUtcShown);
+    setShown(!isUtcShown);
+  };
   return html`<div class="frame">
     <aside>
       <${Link} class="brand" to=${address("topics")}>klamm<//>
@@ -69,11 +74,15 @@ function App() {
         <button class="plain" onClick=${changeTimes}>Times: ${isUtcShown ? "UTC" : "local"}</button>
       </footer>
     </aside>
-    <main key=${`${view} ${name} ${isUtcShown}`}>
+    <main key=${`${view} ${name} ${isUtcShown}`} class=${live.problem ? "stale" : ""}>
+      ${live.problem && html`<p class="banner" role="alert">This page is not up to date, and keeps trying to connect. ${live.problem}</p>`}
+      ${!live.problem && cluster?.controller < 0 && html`<p class="banner" role="alert">The cluster has no active controller, so topics and
+        leaders cannot change, and may be shown wrongly. Start a majority of the controllers.</p>`}
       ${Page
         ? html`<${Page} parameters=${parameters} cluster=${cluster} />`
         : html`<h1>There is no such page</h1><p><${Link} to=${address("topics")}>Topics<//></p>`}
     </main>
+    <${Confirmation} />
   </div>`;
 }
 

@@ -20,12 +20,12 @@ function treeOf(part) {
   return trees.get(part);
 }
 
-// A field as JSON; null if the record lacks it, undefined if the list has only the beginning of the value.
+// A field as JSON, and a repeated header as an array; null if the record lacks it, undefined if the list has only the beginning of the value.
 export function fieldOf(row, column) {
   const [, name, path] = /^(key|value|headers)(.*)$/s.exec(column) || [];
   if (name === "headers") {
-    const header = row.headers.find(([key]) => `.${key}` === path);
-    return header ? JSON.stringify(header[1]) : null;
+    const values = row.headers.filter(([key]) => `.${key}` === path).map(([, value]) => value);
+    return values.length ? JSON.stringify(values.length > 1 ? values : values[0]) : null;
   }
   const node = name ? find(treeOf(row[name]), path) : null;
   return node && row[name].text.slice(node.start, node.end);

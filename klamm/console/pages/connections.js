@@ -2,30 +2,34 @@
 
 import { address, api, change, useLive } from "./api.js";
 import { duration, plural } from "./format.js";
-import { CopyAs, Empty, Link, Problem, Search, Warnings } from "./parts.js";
+import { CopyAs, Empty, Link, offsetOf, Pager, Search, Status } from "./parts.js";
 import { curl } from "./snippets.js";
 import { html } from "./vendor/preact-htm.js";
 
+const STEP = 200;
+
 export function ConnectionsPage({ parameters }) {
   const { search } = parameters;
-  const path = api("connections", { search });
-  const [[page], problem] = useLive([path], 500);
+  const path = api("connections", { search, offset: offsetOf(parameters), limit: STEP });
+  const live = useLive(path, 500);
+  const page = live.value;
   return html`<header class="head">
       <h1>Who is blocked, on what?</h1>
       <div class="actions"><${CopyAs} items=${[["curl", curl(path)]]} /></div>
     </header>
     <div class="bar">
       <${Search} value=${search} placeholder="Client, host or software"
-        onChange=${(text) => change("connections", parameters, { search: text })} />
-      ${page && page.connections && html`<span class="dim">${plural(page.total, "connection")}, ${page.waiting} with waiting requests</span>`}
+        onChange=${(text) => change({ search: text, offset: null })} />
+      ${page && html`<span class="dim">${plural(page.total, "connection")}, ${page.waiting} with waiting requests</span>`}
     </div>
-    <${Problem} text=${problem} /><${Warnings} of=${page} />
-    ${page && page.rebalances && page.rebalances.map((each) => html`<${Rebalance} key=${each.group} rebalance=${each} />`)}
-    ${page && page.connections && (page.connections.length
+    <${Status} of=${live} />
+    ${page?.rebalances.map((each) => html`<${Rebalance} key=${each.group} rebalance=${each} />`)}
+    ${page && (page.total
       ? html`<div class="scroll"><table class="connections">
           <thead><tr><th>Client</th><th>Waiting request</th><th class="number">For</th><th>Waits for</th><th>Software</th><th>Address</th></tr></thead>
           <tbody>${page.connections.map((each) => html`<${Row} key=${`${each.broker} ${each.id}`} connection=${each} />`)}</tbody>
-        </table></div>`
+        </table></div>
+        <${Pager} offset=${page.offset} total=${page.total} step=${STEP} />`
       : html`<${Empty}>${search ? "No connection matches." : "No client is connected."}<//>`)}`;
 }
 

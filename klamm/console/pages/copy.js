@@ -1,9 +1,10 @@
 // The form that sends the records of a view, or a single record, to another topic.
 
-import { reasonOf, send } from "./api.js";
+import { ask, send } from "./api.js";
 import { number, plural } from "./format.js";
-import { Check, Dialog, Problem, Select } from "./parts.js";
-import { html, useState } from "./vendor/preact-htm.js";
+import { Act, Choice, Discard, Form, Outcome, useForm } from "./forms.js";
+import { Check, Dialog, Problem, Warnings } from "./parts.js";
+import { html } from "./vendor/preact-htm.js";
 
 const PARTITIONERS = [
   ["auto", "as the topic's records show"],
@@ -19,7 +20,7 @@ const PARTITIONERS = [
  * @typedef {{ partition: number, offset: number, to_partition: number, key: Part, value: Part }} Example
  * @typedef {{ records: number, unconfirmed: number, dry_run: boolean, partitioner: string, sources: Source[],
  *   unconfirmed_offsets: string, remaining_offsets: string, examples: Example[], warnings: string[], error: string | null,
- *   findings: { kind: string, text: string }[] }} Result
+ *   findings: { kind: string, text: string }[], incomplete?: string[], undecoded?: boolean }} Result
  */
 
 /**
@@ -33,81 +34,71 @@ function chosenBy({ name, copy, start, partitions, filter, key_decoder, value_de
   return { ...common, partitions: partition, start: `offset:${offset}`, ends: { [partition]: Number(offset) + 1 } };
 }
 
+// A copy that stops midway is an error whose body is its result.
+const resultOf = (/** @type {Promise<Result>} */ request) => request.catch((error) => (error.body.sources ? error.body : Promise.reject(error)));
+
+// The source offsets that a stopped copy has left, by its source and target. Later previews and sends cover only these.
+/** @type {Map<string, { source_offsets: string, partitioner: string }>} */
+const rests = new Map();
+
 /** @param {{ parameters: Record<string, string>, onClose: () => void }} properties */
 export function CopyRecords({ parameters, onClose }) {
-  const [form, setForm] = useState({ to: "", partitioner: "auto", keep_timestamps: false });
-  const [state, setState] = useState({});
+  const chosen = chosenBy(parameters);
+  const id = `copy ${JSON.stringify(chosen)}`;
+  const initial = { to: "", partitioner: "auto", keep_timestamps: false, ignore_undecoded: false };
+  const form = useForm(id, initial, async ({ previewed, ...draft }) => {
+    const body = { ...chosen, ...draft, to: draft.to.trim(), ...rests.get(restId), dry_run: !previewed };
+    if (!previewed) return resultOf(ask("/api/records/copy", body));
+    const ends = Object.fromEntries(previewed.sources.map((each) => [each.partition, each.end_offset]));
+    const sent = await resultOf(send("/api/records/copy", { ...body, ends, allow: previewed.findings.map((each) => each.kind) }));
+    if (sent.error && sent.remaining_offsets) rests.set(restId, { source_offsets: sent.remaining_offsets, partitioner: sent.partitioner });
+    else rests.delete(restId);
+    return sent;
+  }, { keeps: true });
+  const restId = `${id} ${form.draft.to.trim()}`;
   /** @type {Result | undefined} */
-  const result = state.result;
-  const canSend = result?.dry_run && result.records > 0 && !result.error;
-  const canResume = result?.error && !result.dry_run && result.remaining_offsets;
+  const result = form.outcome;
+  const isRest = rests.has(restId);
+  const canSend = result?.dry_run && result.records > 0 && (!result.error || result.incomplete);
 
-  /** @param {object} changes */
-  function edit(changes) {
-    setForm({ ...form, ...changes });
-    setState({});
-  }
-
-  /** @param {{ dry_run: boolean, ends?: object, source_offsets?: string, partitioner?: string, allow?: string[] }} fields */
-  async function request(fields) {
-    setState({ isBusy: true });
-    try {
-      const body = { ...chosenBy(parameters), ...form, ...fields };
-      setState({ result: await send("/api/records/copy", body), allowed: fields.allow });
-    } catch (error) {
-      const isInDoubt = error instanceof TypeError && !fields.dry_run;
-      setState({ problem: reasonOf(error) + (isInDoubt ? ", so some records may have been sent" : "") });
-    }
-  }
-
-  /** @param {Event} event */
-  function preview(event) {
-    event.preventDefault();
-    request({ dry_run: true });
-  }
-
-  function sendPreviewed() {
-    const ends = (result?.sources ?? []).map((each) => [each.partition, each.end_offset]);
-    request({ dry_run: false, ends: Object.fromEntries(ends), allow: result?.findings.map((each) => each.kind) });
-  }
-
-  function sendRest() {
-    const rest = { source_offsets: result?.remaining_offsets, partitioner: result?.partitioner };
-    request({ dry_run: false, ...rest, allow: state.allowed });
+  /** @param {{ previewed?: Result, ignore_undecoded?: boolean }} changes */
+  function run(changes = {}) {
+    form.set({ previewed: undefined, ...changes });
+    form.submit();
   }
 
   const what = parameters.copy === "view" ? "all records of this view" : "this record";
   return html`<${Dialog} title=${`Send ${what} to a topic`} onClose=${onClose}>
-    <form class="fields" onSubmit=${preview} inert=${Boolean(state.isBusy)}>
-      <label>To topic <input required value=${form.to}
-        onInput=${(/** @type {{ target: HTMLInputElement }} */ event) => edit({ to: event.target.value.trim() })} /></label>
-      <div class="labelled">Partitioner <${Select} label="Partitioner" value=${form.partitioner} options=${PARTITIONERS}
-        onChange=${(/** @type {string} */ partitioner) => edit({ partitioner })} /></div>
-      <div class="labelled"><span /><${Check} value=${form.keep_timestamps}
-        onChange=${(/** @type {boolean} */ on) => edit({ keep_timestamps: on })}>keep the timestamps<//></div>
-      <${Problem} text=${state.problem} />
-      ${state.isBusy && html`<p role="status">Working…</p>`}
-      ${result && html`<${Outcome} result=${result} />`}
+    <${Form} form=${form} onSubmit=${() => run()}>
+      <label>To topic <input required ...${form.field("to")} /></label>
+      <div class="labelled">Partitioner <${Choice} form=${form} name="partitioner" label="Partitioner" options=${PARTITIONERS} /></div>
+      <div class="labelled"><span /><${Check} value=${form.draft.keep_timestamps}
+        onChange=${(/** @type {boolean} */ on) => form.set({ keep_timestamps: on })}>keep the timestamps<//></div>
+      ${isRest && html`<p class="notice">A send to this topic has stopped midway, so only the remaining records are previewed and sent.
+        ${" "}<${Act} class="plain link" onClick=${() => rests.delete(restId) && run()}>Start over<//></p>`}
+      ${result ? html`<${Report} result=${result} />` : html`<${Outcome} form=${form} anyway="Send anyway" />`}
+      ${result?.undecoded && html`<p>The filter can treat such records as the list does: as having no fields.
+        ${" "}<${Act} onClick=${() => run({ ignore_undecoded: true })}>Preview with that<//></p>`}
       <div class="actions">
-        <button class=${canSend ? "" : "main"}>Preview</button>
-        <button type="button" class=${canSend ? "main" : ""} disabled=${!canSend} onClick=${sendPreviewed}>
-          ${canSend && result.findings.length > 0 ? "Send anyway" : "Send"}</button>
-        ${canResume && html`<button type="button" class="main" onClick=${sendRest}>Send the rest</button>`}
+        <${Discard} form=${form} />
+        <${Act} class=${canSend ? "" : "main"} disabled=${form.isBusy}>${isRest ? "Preview the rest" : "Preview"}<//>
+        <${Act} class=${canSend ? "main" : ""} disabled=${!canSend} onClick=${() => run({ previewed: result })}>
+          ${canSend && result.findings.length > 0 ? "Send anyway" : "Send"}<//>
       </div>
-    </form>
+    <//>
   <//>`;
 }
 
 /** @param {{ result: Result }} properties */
-function Outcome({ result }) {
-  const isDone = !result.dry_run && !result.error;
+function Report({ result }) {
+  const error = result.incomplete ? null : result.error; // the findings have that text too
   const unfinished = result.dry_run ? [] : result.sources.filter((each) => each.next_offset < each.end_offset);
   const count = `${plural(result.records, "committed record")} ${result.dry_run ? "would be sent" : "sent"}`;
-  const problems = [...result.findings.map((each) => each.text), ...result.warnings, result.error];
-  return html`${problems.map((text) => html`<${Problem} text=${text} />`)}
-    <p class=${isDone ? "done" : ""} role="status">${count}, with the partitioner ${result.partitioner}.</p>
+  const problems = [...(result.dry_run ? result.findings.map((each) => each.text) : []), error];
+  return html`${problems.map((text) => html`<${Problem} text=${text} />`)}<${Warnings} texts=${result.warnings} />
+    ${!(result.dry_run && error) && html`<p class=${result.dry_run || error ? "" : "done"} role="status">${count}, with the partitioner ${result.partitioner}.</p>`}
     ${result.unconfirmed > 0 && html`<p>${number(result.unconfirmed)} more may have been stored without a confirmation:
-      source offsets ${result.unconfirmed_offsets}.</p>`}
+      ${" "}source offsets ${result.unconfirmed_offsets}.</p>`}
     ${unfinished.map((each) => html`<p>Partition ${each.partition} is still to do from offset ${each.next_offset}.
       ${each.sent_later > 0 && ` ${number(each.sent_later)} of these records are already sent.`}</p>`)}
     ${result.dry_run && result.records > 0 && html`<${Examples} rows=${result.examples} />`}`;

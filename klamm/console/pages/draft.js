@@ -30,7 +30,7 @@ export const draftOf = (record) => ({
   key: editable(record.key, record.raw.key),
   value: editable(record.value, record.raw.value),
   headers: record.headers.map((header, index) => editableHeader(header, record.raw.headers[index][1])),
-  partition: String(record.partition),
+  originalPartition: String(record.partition),
   copies: 1,
 });
 
@@ -45,21 +45,31 @@ export function newDraft(schemas) {
 
 export const isOriginal = (part) => Boolean(part.original) && EDITED.every((name) => part[name] === part.original[name]);
 
-function sent(part) {
+const isNumbered = (part, copies) => copies > 1 && part.text.includes("{{n}}");
+
+// Unless the user has chosen a partition, a record that is sent again stays in its own only while its key is unchanged.
+export const partitionOf = ({ partition, originalPartition, key, copies }) =>
+  partition ?? (isOriginal(key) && !isNumbered(key, copies) ? originalPartition : "");
+
+function sent(part, copies = 1) {
   const { format, text, schema, subject, message, original } = part;
   if (format === "null") return null;
-  if (isOriginal(part)) return { format: "base64", text: original.raw };
+  if (isOriginal(part) && !isNumbered(part, copies)) return { format: "base64", text: original.raw };
   if (format !== "schema") return { format, text: original?.hasCrLf ? text.replaceAll("\n", "\r\n") : text };
   const like = original?.format === "schema" ? original.raw : undefined;
   return { format, text, schema, subject: subject || undefined, message: message || undefined, like };
 }
 
 // An empty text in the field of the key stands for no key.
-export const bodyOf = (topic, { key, value, headers, partition, copies }) => ({
-  topic,
-  key: key.format === "text" && !key.text && !isOriginal(key) ? null : sent(key),
-  value: sent(value),
-  headers: headers.filter((header) => header.name || header.text || header.original).map((header) => [header.name, sent(header)]),
-  partition: partition === "" ? null : Number(partition),
-  copies: Number(copies) || 1,
-});
+export function bodyOf(topic, draft) {
+  const { key, value, headers } = draft;
+  const [partition, copies] = [partitionOf(draft), Number(draft.copies) || 1];
+  return {
+    topic,
+    key: key.format === "text" && !key.text && !isOriginal(key) ? null : sent(key, copies),
+    value: sent(value, copies),
+    headers: headers.filter((header) => header.name || header.text || header.original).map((header) => [header.name, sent(header)]),
+    partition: partition === "" ? null : Number(partition),
+    copies,
+  };
+}

@@ -10,6 +10,8 @@ export function lagText({ lag, unknown_lags }) {
   return unknown_lags ? `at least ${number(lag)}` : number(lag);
 }
 
+export const assignedText = (assigned) => Object.entries(assigned).map(([topic, indexes]) => `${topic} ${indexes.join(", ")}`).join("; ");
+
 export const plural = (count, word) => `${number(count)} ${word}${count === 1 ? "" : "s"}`;
 
 export function size(bytes) {
@@ -66,6 +68,12 @@ export function exactTime(ms) {
   const { day, clock } = parts(ms);
   return `${day} ${clock}${isUtc() ? " UTC" : ""}, ${ago(ms)}`;
 }
+
+export const zone = () => (isUtc() ? "UTC" : Intl.DateTimeFormat().resolvedOptions().timeZone);
+
+// Convert between milliseconds and the text of a datetime-local input, in the zone that the page shows.
+export const inputTime = (ms) => (isTime(ms) ? `${parts(ms).day}T${parts(ms).clock.slice(0, 8)}` : "");
+export const parseInputTime = (text) => Date.parse(text + (isUtc() ? "Z" : ""));
 
 export function ago(ms) {
   if (!isTime(ms)) return "";

@@ -2,16 +2,16 @@
 
 import { address, api, change, useLive } from "./api.js";
 import { lagText, number } from "./format.js";
-import { CopyAs, Empty, Link, Pager, Problem, Search, Warnings } from "./parts.js";
+import { CopyAs, Empty, Link, offsetOf, Pager, Search, Status } from "./parts.js";
 import { curl, tool } from "./snippets.js";
 import { html } from "./vendor/preact-htm.js";
 
 const STEP = 100;
 
 export function GroupsPage({ parameters, cluster }) {
-  const { search, offset = 0 } = parameters;
-  const path = api("groups", { search, offset, limit: STEP });
-  const [[page], problem] = useLive([path]);
+  const { search } = parameters;
+  const path = api("groups", { search, offset: offsetOf(parameters), limit: STEP });
+  const live = useLive(path);
   const snippets = [
     ["curl", curl(path)],
     ["kafka-consumer-groups", tool("kafka-consumer-groups", cluster, "--list")],
@@ -21,29 +21,33 @@ export function GroupsPage({ parameters, cluster }) {
     </header>
     <div class="bar">
       <${Search} value=${search} placeholder="Find a group"
-        onChange=${(text) => change("groups", parameters, { search: text, offset: null })} />
+        onChange=${(text) => change({ search: text, offset: null })} />
     </div>
-    <${Problem} text=${problem} /><${Warnings} of=${page} />
-    ${page && page.groups && (page.groups.length
-      ? html`<${GroupTable} groups=${page.groups} />
-        <${Pager} offset=${page.offset} shown=${page.groups.length} total=${page.total} step=${STEP}
-          onChange=${(next) => change("groups", parameters, { offset: next })} />`
-      : html`<${Empty}>${search ? "No group has this name." : "No consumer has joined a group yet."}<//>`)}`;
+    <${Status} of=${live} />
+    <${GroupTable} page=${live.value} step=${STEP} none=${search ? "No group has this name." : "No consumer has joined a group yet."} />`;
 }
 
-export const GroupTable = ({ groups }) => html`<div class="scroll"><table>
-  <thead><tr>
-    <th>Group</th><th>State</th><th class="number">Members</th><th class="number">Lag</th><th>Topics</th>
-  </tr></thead>
-  <tbody>${groups.map((group) => html`<tr key=${group.id}>
-    <td class="name"><${Link} to=${address("group", { id: group.id })}>${group.id}<//>
-      ${!["classic", "consumer", ""].includes(group.type) && html`<span class="tag">${group.type}</span>`}</td>
-    <td><${State} state=${group.state} /></td>
-    <td class="number">${number(group.members)}</td>
+export function GroupTable({ page, step, none }) {
+  if (!page?.total) return page && !page.incomplete && html`<${Empty}>${none}<//>`;
+  return html`<div class="scroll"><table class="groups">
+      <thead><tr><th>Group</th><th>State</th><th class="number">Members</th><th class="number">Lag</th><th>Topics</th></tr></thead>
+      <tbody>${page.groups.map((group) => html`<${Row} key=${group.id} group=${group} />`)}</tbody>
+    </table></div>
+    <${Pager} offset=${page.offset} total=${page.total} step=${step} />`;
+}
+
+function Row({ group }) {
+  const { id, type, state, members, topics = [], topic_count: topicCount } = group;
+  const to = address("group", { id });
+  return html`<tr>
+    <td class="name"><${Link} to=${to}>${id}<//>${!["classic", "consumer", ""].includes(type) && html`<span class="tag">${type}</span>`}</td>
+    <td><${State} state=${state} /></td>
+    <td class="number">${number(members)}</td>
     <td class="number">${lagText(group)}</td>
-    <td class="topics">${(group.topics || []).map((name) => html`<${Link} to=${address("topic", { name })}>${name}<//>`)}</td>
-  </tr>`)}</tbody>
-</table></div>`;
+    <td class="topics">${topics.map((name) => html`<${Link} to=${address("topic", { name })}>${name}<//>${" "}`)}
+      ${topicCount > topics.length && html`<${Link} class="dim" to=${to}>and ${number(topicCount - topics.length)} more<//>`}</td>
+  </tr>`;
+}
 
 const BUSY = /Rebalance|Assigning|Reconciling/;
 

@@ -1,83 +1,107 @@
 // Everything that happens in the cluster, as it happens.
 
-import { address, api, change, useStream } from "./api.js";
-import { number, time } from "./format.js";
-import { Check, CopyAs, Empty, Link, Problem, Search, Time } from "./parts.js";
+import { address, api, change, shared, useStream } from "./api.js";
+import { plural, time } from "./format.js";
+import { Check, CopyAs, Empty, Link, offsetOf, Pager, Problem, Search, Time, Warnings } from "./parts.js";
+import { ROWS_MAX } from "./record_list.js";
 import { Part } from "./records.js";
 import { curl } from "./snippets.js";
 import { Mark, useTransactions } from "./transactions.js";
 import { html, useState } from "./vendor/preact-htm.js";
 
-const SHOWN_MAX = 500;
+const STEP = 100;
+
+// The rows, newest first, outlive the page, so that they are still there after a look at a record.
+// `seenAt` is when the stream last reported, and `frozen` has the rows that are shown during a pause.
+const feed = shared({ rows: [], count: 0 });
+
+function add(path, arrived) {
+  const before = feed.value.path === path ? feed.value : { rows: [], count: 0 };
+  const numbered = arrived.map((row, index) => ({ ...row, number: before.count + index }));
+  const rows = numbered.reverse().concat(before.rows);
+  if (rows.length > ROWS_MAX) rows.splice(ROWS_MAX - 1, Infinity, { type: "gap", number: -1, text: "Older rows are no longer kept" });
+  feed.set({ ...before, path, rows, count: before.count + arrived.length });
+}
 
 export function NowPage({ parameters }) {
   const { filter, internal } = parameters;
-  const [rows, setRows] = useState([]);
-  const [isPaused, setPaused] = useState(false);
-  const [isReady, setReady] = useState(false);
-  const [problem, setProblem] = useState("");
-  const [warnings, setWarnings] = useState([]);
   const path = api("activity", { filter, internal });
-  const lost = useStream(isPaused ? null : path, (name, value) => {
-    if (name === "ready") (setReady(true), setProblem(""), setWarnings([]));
-    else if (name === "error") setProblem(value.error);
-    else if (name === "warnings") setWarnings((before) => [...before, ...value]);
-    else if (name === "rows") setRows((before) => [...value.reverse(), ...before].slice(0, SHOWN_MAX));
+  const [status, setStatus] = useState({});
+  const update = (changes) => setStatus((before) => ({ ...(before.path === path && before), path, ...changes }));
+  useStream(path, (name, value) => {
+    if (name === "ready") {
+      const { seenAt } = feed.value.path === path ? feed.value : {};
+      add(path, seenAt ? [{ type: "gap", time: Date.now(), text: `This page was not watching since ${time(seenAt)}` }] : []);
+      setStatus({ path, isReady: true });
+    } else if (name === "rows") add(path, value);
+    else if (name === "error") update({ problem: value.error });
+    else if (name === "warnings") update({ warnings: [...(status.warnings || []), ...value] });
+    else if (name === "status") update(value);
+    if (name === "ready" || name === "tick") feed.value.seenAt = Date.now();
   });
-  const stateOf = useTransactions(rows);
-  const set = (changes) => (setRows([]), change("now", parameters, changes));
+  const all = feed.use();
+  const { rows = [], count = 0, frozen } = all.path === path ? all : {};
+  const { isReady, problem, warnings, incomplete, behind } = status.path === path ? status : {};
+  const listed = frozen?.rows ?? rows;
+  const offset = offsetOf(parameters);
+  const pause = (isPaused) => feed.set({ ...feed.value, frozen: isPaused ? (frozen ?? { rows, count }) : null });
+  const toggle = () => {
+    pause(!frozen);
+    change({ offset: null });
+  };
+  const turn = (next) => {
+    if (next) pause(true);
+    change({ offset: next || null });
+  };
+  const choose = (changes) => change({ offset: null, ...changes });
   return html`<header class="head">
       <h1>Everything, now</h1>
       <div class="actions">
         <${CopyAs} items=${[["curl", `${curl(path)} -N`]]} />
-        <button onClick=${() => setRows([])}>Clear</button>
-        <button class="main" onClick=${() => setPaused(!isPaused)}>${isPaused ? "Go on" : "Pause"}</button>
+        <button onClick=${() => feed.set({ ...feed.value, rows: [], frozen: null })}>Clear</button>
+        <button class="main" onClick=${toggle}>${frozen ? "Go on" : "Pause"}</button>
       </div>
     </header>
     <div class="bar">
-      <${Search} wide value=${filter} label="Filter" placeholder="Filter: words, key:42, value.total>100"
-        onChange=${(text) => set({ filter: text })} />
-      <${Check} value=${Boolean(internal)} onChange=${(on) => set({ internal: on ? 1 : null })}>internal topics<//>
+      <${Search} wide value=${filter} label="Filter" placeholder="Filter: words, key:42, value.total>100" onChange=${(text) => choose({ filter: text })} />
+      <${Check} value=${Boolean(internal)} onChange=${(on) => choose({ internal: on ? 1 : null })}>internal topics<//>
     </div>
-    <${Problem} text=${problem || lost || warnings.join(". ")} />
-    ${rows.length
-      ? html`<div class="scroll"><table class="now"><tbody>${rows.map((row) => html`<${Row} row=${row} state=${stateOf(row)} />`)}</tbody></table></div>`
-      : !problem && !lost && html`<${Empty}>${isReady ? "Waiting for records, groups and topics …" : "Connecting …"}<//>`}`;
+    <${Problem} text=${problem} /><${Warnings} title="Incomplete" texts=${incomplete} /><${Warnings} texts=${warnings} />
+    <div class="listing">
+      <div class="progress">
+        ${frozen && html`<span>paused, with ${plural(count - frozen.count, "new row")} waiting</span>`}
+        ${behind > 0 && html`<span>${plural(behind, "new record")} still to be read</span>`}
+      </div>
+      <${Pager} offset=${offset} total=${listed.length} step=${STEP} onChange=${turn} />
+    </div>
+    ${listed.length
+      ? html`<${Rows} rows=${listed.slice(offset, offset + STEP)} all=${rows} />`
+      : !problem && !frozen && html`<${Empty}>${isReady ? "Waiting for records, groups and topics …" : "Connecting …"}<//>`}`;
 }
 
-function Row({ row, state }) {
-  const at = row.timestamp === undefined ? row.time : row.timestamp;
-  const first = html`<td><${Time} ms=${at} /></td>`;
+function Rows({ rows, all }) {
+  const deleted = new Set(all.filter((row) => row.type === "topic" && row.text === "deleted").map((row) => row.topic_id));
+  const stateOf = useTransactions(rows.filter((row) => !deleted.has(row.topic_id)));
+  return html`<div class="scroll"><table class="now"><tbody>
+    ${rows.map((row) => html`<${Row} key=${row.number} row=${row} state=${stateOf(row)} isDeleted=${deleted.has(row.topic_id)} />`)}
+  </tbody></table></div>`;
+}
+
+function Row({ row, state, isDeleted }) {
+  const first = html`<td><${Time} ms=${row.timestamp ?? row.time} /></td>`;
   if (row.type === "record") {
-    const record = `${row.partition}.${row.offset}`;
-    const to = address("topic", { name: row.topic, record, start: `offset:${row.offset}`, partitions: row.partition });
-    return html`<tr class=${state}>${first}
-      <td class="name"><${Link} to=${to}>${row.topic}-${row.partition} @${row.offset}<//></td>
+    const name = `${row.topic}-${row.partition} @${row.offset}`;
+    const to = address("topic", { name: row.topic, record: `${row.partition}.${row.offset}`, start: `offset:${row.offset}`, partitions: row.partition });
+    return html`<tr class=${isDeleted ? "aborted" : state}>${first}
+      <td class="name">${isDeleted ? html`${name}<span class="tag">topic deleted</span>` : html`<${Link} to=${to}>${name}<//>`}</td>
       <td class="name from">${row.client && html`from <b>${row.client}</b>`}</td>
       <td class="data"><${Part} part=${row.key} /></td>
       <td class="data"><${Mark} state=${state} /><${Part} part=${row.value} /></td>
     </tr>`;
   }
-  if (row.type === "more") {
-    return html`<tr class="event">${first}<td colspan="4">${number(row.count)} more records in
-      ${" "}<${Link} to=${address("topic", { name: row.topic })}>${row.topic}<//></td></tr>`;
-  }
-  if (row.type === "group") {
-    return html`<tr class="event" title=${time(row.time)}>${first}<td colspan="4">group
-      ${" "}<${Link} to=${address("group", { id: row.group, tab: "rebalances" })}>${row.group}<//>: ${eventText(row)}</td></tr>`;
-  }
-  const what = row.type === "topic" ? `topic ${row.topic}` : `broker ${row.broker}`;
-  return html`<tr class="event">${first}<td colspan="4">${what}: ${row.text}</td></tr>`;
-}
-
-// An event of a group as a sentence.
-export function eventText({ kind, text, member, client, epoch }) {
-  const who = client || member;
-  const why = text ? `: ${text}` : "";
-  if (kind === "join") return `${who} joins${why}`;
-  if (kind === "leave") return `${who} leaves${why}`;
-  if (kind === "remove") return `${who} is removed${why}`;
-  if (kind === "rebalance") return `rebalance${why}`;
-  if (kind === "generation") return `generation ${epoch}${why}`;
-  return who ? `${who} ${text}` : text;
+  const subject =
+    (row.group !== undefined && html`group <${Link} to=${address("group", { id: row.group, tab: "rebalances" })}>${row.group}<//>`) ||
+    (row.topic && html`topic <${Link} to=${address("topic", { name: row.topic })}>${row.topic}<//>`) ||
+    (row.broker !== undefined && `broker ${row.broker}`);
+  return html`<tr class=${row.type === "gap" ? "gap" : "event"}>${first}<td colspan="4">${subject}${subject && ": "}${row.text}</td></tr>`;
 }

@@ -5,11 +5,12 @@ import { Warnings } from "./parts.js";
 import { html } from "./vendor/preact-htm.js";
 
 export function Observations() {
-  const [[page]] = useLive([api("observations")]);
-  if (!page?.observations?.length) return page?.warnings ? html`<${Warnings} of=${page} />` : null;
+  const { value: page } = useLive(api("observations"));
+  const gaps = html`<${Warnings} title="Observations are incomplete" texts=${page?.incomplete} />`;
+  if (!page?.observations.length) return gaps;
   return html`<section class="notice observations" aria-label="Observations">
     <h2>Observations</h2>
     <ul>${page.observations.map(({ text }) => html`<li>${text}</li>`)}</ul>
-    <${Warnings} of=${page} />
+    ${gaps}
   </section>`;
 }

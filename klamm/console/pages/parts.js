@@ -1,8 +1,8 @@
 // Parts that all pages share.
 
-import { go } from "./api.js";
-import { ago, exactTime, time } from "./format.js";
-import { html, useEffect, useRef, useState } from "./vendor/preact-htm.js";
+import { change, go } from "./api.js";
+import { ago, exactTime, number, time } from "./format.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "./vendor/preact-htm.js";
 
 export function Link({ to, children, ...rest }) {
   const follow = (event) => {
@@ -18,10 +18,21 @@ export const Time = ({ ms }) => html`<time title=${exactTime(ms)}>${time(ms)}</t
 
 export const Ago = ({ ms }) => html`<time title=${exactTime(ms)}>${ms == null ? "–" : ago(ms)}</time>`;
 
-export const Problem = ({ text }) => (text ? html`<p class="problem" role="alert">${text}</p>` : null);
+// The API's messages are phrases. One that begins with a plain word becomes a sentence.
+const sentence = (text) => text.replace(/^(the|a|an|there|no|this|it|partitions?|topic|broker|group|new) /, (word) => word[0].toUpperCase() + word.slice(1));
 
-// What a response of the API leaves out.
-export const Warnings = ({ of }) => html`<${Problem} text=${of?.warnings?.join(". ")} />`;
+export const Problem = ({ text }) => (text ? html`<p class="problem" role="alert">${sentence(text)}</p>` : null);
+
+export const Warnings = ({ texts, title }) =>
+  (texts || []).map((text) => html`<p class="notice warning" role="status">${title && html`<b>${title}: </b>`}${title ? text : sentence(text)}</p>`);
+
+// Marks a result of `useLive` that is missing, incomplete or out of date.
+export function Status({ of: { value, problem, isStale, at } }) {
+  const since = value && at ? `What you see is from ${time(at).slice(0, -4)}.` : "";
+  return html`<${Problem} text=${problem && `${problem}${since && ` ${since}`}`} />
+    ${isStale && !problem && html`<${Warnings} texts=${[`The cluster is slow to answer, perhaps because a broker has failed. ${since}`]} />`}
+    <${Warnings} title="Incomplete" texts=${value?.incomplete} />`;
+}
 
 const NAMED_KINDS = ["bytes", "base64", "short", "int", "long", "float", "double"];
 
@@ -30,32 +41,30 @@ export const Kind = ({ kind }) => (NAMED_KINDS.includes(kind) ? html`<span class
 
 export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
 
-// A text field that reports its value when the user pauses or presses Enter.
-export function Search({ value, onChange, placeholder, wide, label }) {
-  const [text, setText] = useState(value || "");
-  const timer = useRef(0);
-  useEffect(() => setText(value || ""), [value]);
-  useEffect(() => () => clearTimeout(timer.current), []);
-  const latest = useRef(onChange); // the address may change during the pause
-  latest.current = onChange;
-  const report = (next) => (clearTimeout(timer.current), next !== (value || "") && latest.current(next));
-  const typed = (event) => {
-    const next = event.currentTarget.value;
-    setText(next);
-    clearTimeout(timer.current);
-    timer.current = setTimeout(() => report(next), 400);
+// A field for a part of the address. It reports its text when the user pauses or presses Enter, and keeps what is typed
+// unless the address changes for another reason.
+export function Search({ value = "", onChange, placeholder, wide, label, type = "search", ...rest }) {
+  const [, setRound] = useState(0);
+  const own = useRef({ given: value, reported: value, text: value }).current;
+  own.onChange = onChange;
+  if (value !== own.given && value !== own.reported) own.text = own.reported = value;
+  own.given = value;
+  useEffect(() => () => clearTimeout(own.timer), []);
+  const report = () => {
+    clearTimeout(own.timer);
+    if (own.text === own.reported) return;
+    own.reported = own.text;
+    own.onChange(own.text);
   };
-  return html`<input
-    type="search"
-    class=${wide ? "search wide" : "search"}
-    spellcheck="false"
-    autocomplete="off"
-    aria-label=${label || placeholder}
-    placeholder=${placeholder}
-    value=${text}
-    onInput=${typed}
-    onKeyDown=${(event) => event.key === "Enter" && report(event.currentTarget.value)}
-  />`;
+  const typed = (event) => {
+    own.text = event.currentTarget.value;
+    setRound((before) => before + 1);
+    clearTimeout(own.timer);
+    own.timer = setTimeout(report, 400);
+  };
+  return html`<input type=${type} class=${wide ? "search wide" : "search"} spellcheck="false" autocomplete="off"
+    aria-label=${label || placeholder} placeholder=${placeholder} value=${own.text} onInput=${typed}
+    onKeyDown=${(event) => event.key === "Enter" && report()} ...${rest} />`;
 }
 
 export const Select = ({ value, onChange, options, label }) => html`<select
@@ -70,23 +79,6 @@ export const Check = ({ value, onChange, children }) => html`<label class="check
   <input type="checkbox" checked=${value} onChange=${(event) => onChange(event.currentTarget.checked)} />
   ${children}
 </label>`;
-
-// A button for what cannot be undone: the second click does it.
-export function Danger({ children, question, onClick }) {
-  const [isAsking, setAsking] = useState(false);
-  useEffect(() => {
-    if (!isAsking) return undefined;
-    const timer = setTimeout(() => setAsking(false), 4000);
-    return () => clearTimeout(timer);
-  }, [isAsking]);
-  const clicked = () => {
-    if (isAsking) onClick();
-    setAsking(!isAsking);
-  };
-  return html`<button class=${isAsking ? "danger asking" : "danger"} onClick=${clicked}>
-    ${isAsking ? question : children}
-  </button>`;
-}
 
 // A menu that closes after a click inside or outside. Its content exists only while it is open.
 export function Menu({ title, children }) {
@@ -109,7 +101,10 @@ export function Menu({ title, children }) {
 // Over HTTP, browsers have `navigator.clipboard` only for localhost.
 async function toClipboard(text) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
-  const write = (event) => (event.preventDefault(), event.clipboardData.setData("text/plain", text));
+  const write = (event) => {
+    event.preventDefault();
+    event.clipboardData.setData("text/plain", text);
+  };
   document.addEventListener("copy", write, { once: true });
   return document.execCommand("copy");
 }
@@ -131,13 +126,14 @@ export const Snippets = ({ items }) => items.map(([name, text]) => html`<div cla
 // "As curl", "as Python" and so on: the same view from a program.
 export const CopyAs = ({ items }) => html`<${Menu} title="Copy as"><${Snippets} items=${items} /><//>`;
 
-export function Dialog({ title, onClose, children }) {
+// A dialog stays open while its form is being saved, so that the outcome is seen.
+export function Dialog({ title, onClose, children, ...rest }) {
   const element = useRef(null);
   const hasFocus = useRef(false);
-  useEffect(() => {
+  useLayoutEffect(() => {
     element.current.showModal();
   }, []);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const first = element.current.querySelector("form [autofocus]") || element.current.querySelector("form input, form textarea");
     if (first && !hasFocus.current) {
       if (first.tagName === "TEXTAREA") first.setSelectionRange(0, 0);
@@ -145,10 +141,14 @@ export function Dialog({ title, onClose, children }) {
       hasFocus.current = true;
     }
   });
-  return html`<dialog ref=${element} onClose=${onClose} onCancel=${onClose}>
+  const close = () => {
+    if (!element.current.querySelector("[aria-busy=true]")) onClose();
+    else if (!element.current.open) element.current.showModal();
+  };
+  return html`<dialog ref=${element} onClose=${close} ...${rest}>
     <header>
       <h2>${title}</h2>
-      <button class="plain" aria-label="Close" onClick=${onClose}>✕</button>
+      <button class="plain" aria-label="Close" onClick=${close}>✕</button>
     </header>
     ${children}
   </dialog>`;
@@ -169,13 +169,30 @@ export function Sortable({ name, sort, onSort, kind, children }) {
   </th>`;
 }
 
-export function Pager({ offset, shown, total, step, onChange }) {
-  if (total <= shown && !offset) return null;
+// The pager of all lists. With `hasMore`, further rows follow the `total` that is known. By default, the offset is in
+// the address. If the list has shrunk below it, the pager goes to the last page.
+export function Pager({ offset, total, step, hasMore, onChange = (next) => change({ offset: next || null }) }) {
+  const last = Math.max(Math.ceil(total / step) - 1, 0) * step;
+  const isBeyond = offset >= total && offset > 0 && !hasMore;
+  useEffect(() => {
+    if (isBeyond) onChange(last);
+  }, [isBeyond, offset]);
+  if (isBeyond || (total <= step && !offset && !hasMore)) return null;
   return html`<p class="pager">
-    <button disabled=${!offset} onClick=${() => onChange(Math.max(offset - step, 0))}>Previous</button>
-    <span>${offset + 1} to ${offset + shown} of ${total.toLocaleString("en")}</span>
-    <button disabled=${offset + shown >= total} onClick=${() => onChange(offset + step)}>Next</button>
+    <button type="button" disabled=${!offset} onClick=${() => onChange(0)}>First</button>
+    <button type="button" disabled=${!offset} onClick=${() => onChange(Math.max(offset - step, 0))}>Previous</button>
+    <span>${offset < total ? `${number(offset + 1)} to ${number(Math.min(offset + step, total))} of ${number(total)}${hasMore ? " or more" : ""}` : "…"}</span>
+    <button type="button" disabled=${offset >= total || (offset + step >= total && !hasMore)} onClick=${() => onChange(offset + step)}>Next</button>
+    <button type="button" disabled=${offset >= last} onClick=${() => onChange(last)}>Last</button>
   </p>`;
+}
+
+export const offsetOf = (parameters) => Math.max(Math.trunc(Number(parameters.offset)) || 0, 0);
+
+// A list that the page has as a whole. `draw` gets the rows of one page.
+export function Paged({ rows, step = 100, draw }) {
+  const [offset, setOffset] = useState(0);
+  return html`${draw(rows.slice(offset, offset + step))}<${Pager} offset=${offset} total=${rows.length} step=${step} onChange=${setOffset} />`;
 }
 
 // The last values as a line.

@@ -1,95 +1,69 @@
 // Sends records, new ones or an existing one again.
 
-import { address, api, send, useLoaded } from "./api.js";
-import { bodyOf, draftOf, isOriginal, newDraft, withSchema } from "./draft.js";
+import { address, api, ask, send, useLoaded, useResult } from "./api.js";
+import { bodyOf, draftOf, isOriginal, newDraft, partitionOf, withSchema } from "./draft.js";
 import { number, plural } from "./format.js";
+import { Act, Discard, Form, Outcome, Submit, useForm } from "./forms.js";
 import { Dialog, Link, Menu, Problem, Select, Snippets } from "./parts.js";
 import { recordPath } from "./record.js";
 import { forProducing } from "./snippets.js";
-import { html, useEffect, useState } from "./vendor/preact-htm.js";
+import { html } from "./vendor/preact-htm.js";
 
 const PLAIN = ["text", "json", "short", "int", "long", "float", "double", "uuid", "hex", "base64", "null"];
 export const FORMATS = PLAIN.map((format) => [format, format === "json" || format === "uuid" ? format.toUpperCase() : format]);
-const WAY_OUT = / To go on anyway: "allow": \["([a-z-]+)"\]$/gm;
 const NO_SCHEMAS = { key: [], value: [] };
 
 // `from`: the partition and offset of a record to send again, such as 2.15.
 export function Produce({ parameters, from, cluster, onClose }) {
   const topic = parameters.name;
   const isAgain = from.includes(".");
-  const [record, problem] = useLoaded(isAgain ? recordPath(parameters, from) : null);
-  const [loaded, failure] = useLoaded(api("topic/schemas", { name: topic }));
+  const { value: record, problem } = useLoaded(isAgain ? recordPath(parameters, from) : null);
+  const { value: loaded, problem: failure } = useLoaded(api("topic/schemas", { name: topic }));
   const schemas = failure ? NO_SCHEMAS : loaded;
   const title = isAgain ? `Send ${topic}-${from.replace(".", " @")} again` : `Produce to ${topic}`;
   return html`<${Dialog} title=${title} onClose=${onClose}>
     ${schemas && (record || !isAgain)
-      ? html`<${Form} topic=${topic} record=${record} schemas=${schemas} cluster=${cluster}
+      ? html`<${Draft} topic=${topic} record=${record} schemas=${schemas} cluster=${cluster}
           notice=${failure && `The schemas of this topic are not available: ${failure}`} />`
       : html`<div class="fields"><${Problem} text=${problem} /></div>`}
   <//>`;
 }
 
-// A refusal ends with its way out, which the page offers as a button. `allowed`: the kinds that the request has allowed.
-export function refusalOf(message, allowed) {
-  const kinds = [...message.matchAll(WAY_OUT)].map(([, kind]) => kind);
-  return { problem: message.replace(WAY_OUT, ""), allow: kinds.length ? [...allowed, ...kinds] : null };
-}
-
-function Form({ topic, record, schemas, cluster, notice }) {
-  const [draft, setDraft] = useState(() => (record ? draftOf(record) : newDraft(schemas)));
-  const [result, setResult] = useState({});
-  const set = (changes) => {
-    setDraft((before) => ({ ...before, ...changes }));
-    setResult((before) => (before.isSending ? before : {}));
-  };
+function Draft({ topic, record, schemas, cluster, notice }) {
+  const id = `produce ${topic} ${record ? [record.partition, record.offset, record.timestamp] : ""}`;
+  const form = useForm(id, record ? draftOf(record) : newDraft(schemas), async (draft, allow) => {
+    const sent = await send("/api/records", { ...bodyOf(topic, draft), allow });
+    return html`${sent.count > 1 ? `${plural(sent.count, "record")} sent, the last one` : "Sent"} to${" "}
+      <${Link} to=${address("topic", { name: topic, record: `${sent.partition}.${sent.offset}` })}>partition ${sent.partition} at offset ${number(sent.offset)}<//>`;
+  }, { keeps: true });
+  const { draft, set } = form;
   const body = bodyOf(topic, draft);
-  const produce = async (event, allow = []) => {
-    event.preventDefault();
-    if (result.isSending) return;
-    setResult({ isSending: true });
-    setResult(await send("/api/records", { ...body, allow }).then((sent) => ({ sent }), (error) => refusalOf(error.message, allow)));
-  };
-  const { sent } = result;
-  return html`<form class="fields" onSubmit=${produce}
+  return html`<${Form} form=${form}
     onKeyDown=${(event) => event.key === "Enter" && (event.ctrlKey || event.metaKey) && event.currentTarget.requestSubmit()}>
     ${notice && html`<p class="notice">${notice}</p>`}
     <${Part} title="Key" part=${draft.key} choices=${schemas.key} cluster=${cluster} onChange=${(key) => set({ key })} />
     <${Part} title="Value" part=${draft.value} choices=${schemas.value} cluster=${cluster} onChange=${(value) => set({ value })} />
     <${Headers} headers=${draft.headers} onChange=${(headers) => set({ headers })} />
     <div class="row">
-      <label>Partition <input type="number" min="0" placeholder="by key" value=${draft.partition}
-        onInput=${(event) => set({ partition: event.currentTarget.value })} /></label>
-      <label>Copies <input type="number" min="1" max="100000"
-        value=${draft.copies} onInput=${(event) => set({ copies: event.currentTarget.value })} /></label>
-      ${body.copies > 1 && html`<small>{{n}} is replaced by each copy's number</small>`}
+      <label>Partition <input type="number" min="0" placeholder="by key" ...${form.field("partition")} value=${partitionOf(draft)} /></label>
+      <label>Copies <input type="number" min="1" max="100000" ...${form.field("copies")} /></label>
+      ${body.copies > 1 && html`<small>{{n}} in the key or value is replaced by each copy's number</small>`}
     </div>
-    <${Problem} text=${result.problem} />
+    <${Outcome} form=${form} anyway="Send anyway" />
     <div class="actions">
-      ${sent && html`<span class="done grow" role="status">
-        ${sent.count > 1 ? `${plural(sent.count, "record")} sent, the last one` : "Sent"} to${" "}
-        <${Link} to=${address("topic", { name: topic, record: `${sent.partition}.${sent.offset}` })}>
-          partition ${sent.partition} at offset ${number(sent.offset)}<//></span>`}
+      <${Discard} form=${form} />
+      ${form.isSaved && html`<${Act} onClick=${() => form.submit({ again: true })}>Send it once more<//>`}
       <${Menu} title="Copy as"><${Encoded} body=${body} cluster=${cluster} /><//>
-      ${result.allow && html`<button type="button" onClick=${(event) => produce(event, result.allow)}>Send anyway</button>`}
-      <button class="main" disabled=${result.isSending}>Send</button>
+      <${Submit} form=${form}>Send<//>
     </div>
-  </form>`;
+  <//>`;
 }
 
 // Commands for the bytes that the console would send.
 function Encoded({ body, cluster }) {
-  const request = JSON.stringify(body);
-  const [state, setState] = useState({});
-  useEffect(() => {
-    let isCurrent = true;
-    send("/api/records/encode", body).then(
-      (encoded) => isCurrent && setState({ request, items: forProducing(cluster, body, encoded) }),
-      (error) => isCurrent && setState({ request, problem: error.message }),
-    );
-    return () => (isCurrent = false);
-  }, [request]);
-  if (state.request !== request) return html`<span class="dim">Encoding …</span>`;
-  return state.items ? html`<${Snippets} items=${state.items} />` : html`<${Problem} text=${state.problem} />`;
+  const { value, problem } = useResult(JSON.stringify(body), (signal) => ask("/api/records/encode", body, signal));
+  if (problem) return html`<${Problem} text=${problem} />`;
+  return value ? html`<${Snippets} items=${forProducing(cluster, body, value)} />` : html`<span class="dim">Encoding …</span>`;
 }
 
 const KINDS = { avro: "Avro", protobuf: "Protobuf", json: "JSON Schema", "json schema": "JSON Schema" };

@@ -15,7 +15,7 @@ export function recordPath({ name, key_decoder, value_decoder }, id) {
 }
 
 export function Detail({ id, parameters }) {
-  const [record, problem] = useLoaded(recordPath(parameters, id));
+  const { value: record, problem } = useLoaded(recordPath(parameters, id));
   const [isRaw, setRaw] = useState(false);
   const stateOf = useTransactions(record ? [record] : []);
   if (!record) return html`<${Problem} text=${problem} />`;
@@ -28,8 +28,8 @@ export function Detail({ id, parameters }) {
       <div class="actions">
         <button onClick=${() => setRaw(!isRaw)} aria-pressed=${isRaw}>${isRaw ? "Decoded" : "Bytes"}</button>
         ${record.value.kind !== "null" && html`<${Copy} text=${record.value.text}>Copy value<//>`}
-        <button onClick=${() => change("topic", parameters, { produce: id })}>Send again</button>
-        <button onClick=${() => change("topic", parameters, { copy: id })}>Send to topic…</button>
+        <button onClick=${() => change({ produce: id })}>Send again</button>
+        <button onClick=${() => change({ copy: id })}>Send to topic…</button>
       </div>
     </div>
     ${MARKS[state] && html`<p><${Mark} state=${state} />${MARKS[state][1]}</p>`}

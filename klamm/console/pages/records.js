@@ -1,17 +1,19 @@
 // The records of a topic: newest first, from an offset or time, filtered on the server, live.
 
-import { api, change, reasonOf, stream, url } from "./api.js";
+import { api, change, request, url } from "./api.js";
 import { Columns, columnsOf, columnsText, Field } from "./columns.js";
 import { CopyRecords } from "./copy.js";
-import { isUtc, number, plural } from "./format.js";
-import { Check, CopyAs, Empty, Kind, Menu, Problem, Search, Select, Time } from "./parts.js";
+import { inputTime, number, parseInputTime, plural, zone } from "./format.js";
+import { Act, Outcome, useForm } from "./forms.js";
+import { Check, CopyAs, Empty, Kind, Menu, offsetOf, Pager, Problem, Search, Select, Time, Warnings } from "./parts.js";
 import { FORMATS } from "./produce.js";
 import { Detail } from "./record.js";
+import { idOf, ROWS_MAX, useRecords } from "./record_list.js";
 import { forRecords } from "./snippets.js";
 import { Mark, useTransactions } from "./transactions.js";
-import { html, useEffect, useMemo, useRef, useState } from "./vendor/preact-htm.js";
+import { html, useEffect, useMemo, useRef } from "./vendor/preact-htm.js";
 
-const SHOWN_MAX = 2000;
+const STEP = 100;
 const STARTS = [
   ["newest", "newest first"],
   ["oldest", "oldest first"],
@@ -19,111 +21,134 @@ const STARTS = [
   ["time", "from time"],
 ];
 const DECODERS = [["auto", "auto"], ...FORMATS.filter(([format]) => format !== "null")];
-const AGAIN_MS = 2000;
+const HOUR_MS = 3600000;
 
-// Reads records until all or enough are found. With `follow` new ones are added, and the stream begins again if it is lost or its topic is recreated.
-function useRecords(path, isFollowing) {
-  const [state, setState] = useState({ rows: [], isReading: true });
-  const [round, setRound] = useState(0);
-  const abort = useRef(null);
-  useEffect(() => {
-    const current = (abort.current = new AbortController());
-    let timer = 0;
-    let isRefused = false;
-    setState({ rows: [], isReading: true });
-    const update = (changes) => current.signal.aborted || setState((before) => ({ ...before, ...changes(before) }));
-    const events = {
-      progress: (value) => update(() => ({ progress: value })),
-      rows: (rows) => update((before) => ({ rows: [...before.rows, ...rows] })),
-      done: ({ complete, warnings }) => update(() => ({ isReading: false, isComplete: complete, warnings })),
-      warnings: (texts) => update((before) => ({ warnings: [...(before.warnings || []), ...texts] })),
-      error: ({ error }) => ((isRefused = true), update(() => ({ problem: error }))),
-      new: ({ rows, skipped }) =>
-        update((before) => ({
-          rows: [...rows.reverse().map((row) => ({ ...row, isNew: true })), ...before.rows].slice(0, SHOWN_MAX),
-          skipped: (before.skipped || 0) + skipped,
-        })),
-    };
-    stream(path, (name, value) => events[name] && events[name](value), current.signal)
-      .catch((error) => update(() => ({ problem: reasonOf(error) })))
-      .finally(() => {
-        update(() => ({ isReading: false }));
-        if (isFollowing && !isRefused && !current.signal.aborted) timer = setTimeout(() => setRound(round + 1), AGAIN_MS);
-      });
-    return () => (clearTimeout(timer), current.abort());
-  }, [path, round]);
-  const stop = () => {
-    abort.current.abort();
-    setState((before) => ({ ...before, isReading: false, isStopped: true }));
-  };
-  return [state, stop];
-}
+// Changes which records the list has.
+const choose = (changes) => change({ record: null, limit: null, offset: null, ...changes });
 
 export function Records({ parameters, cluster }) {
-  const { name, start = "newest", partitions, filter, live, record, key_decoder, value_decoder } = parameters;
-  const limit = Number(parameters.limit) || 100;
-  const isLive = Boolean(live) && start === "newest";
-  const wanted = { topic: name, start, partitions, filter, limit: limit === 100 ? null : limit, key_decoder, value_decoder };
-  const [state, stop] = useRecords(api("records/stream", { ...wanted, follow: isLive }), isLive);
-  const set = (changes) => change("topic", parameters, { record: null, limit: null, ...changes });
+  const { name, start = "newest", partitions, filter, record, key_decoder, value_decoder } = parameters;
+  const limit = Math.min(Number(parameters.limit) || STEP, ROWS_MAX);
+  const offset = offsetOf(parameters);
+  const isLive = parameters.live !== "0";
+  const wanted = { topic: name, start, partitions, filter, key_decoder, value_decoder };
+  // New rows would move what the user is looking at.
+  const list = useRecords(wanted, limit, !isLive || (start === "newest" && Boolean(record || offset)));
+  const { rows, isReading, isComplete } = list;
+  const hasMore = isReading ? offset > 0 : !isComplete && Math.max(limit, rows.length) < ROWS_MAX;
+  const turn = (next) => {
+    const isLoaded = isComplete || next + STEP <= rows.length;
+    change({ offset: next || null, record: null, ...(!isLoaded && { limit: Math.min(next * 10, ROWS_MAX) }) });
+  };
+  const pager = html`<${Pager} offset=${offset} total=${rows.length} step=${STEP} hasMore=${hasMore} onChange=${turn} />`;
+  const shown = rows.slice(offset, offset + STEP);
   const columns = columnsOf(parameters.columns);
-  const isApart = record && !state.rows.some((row) => idOf(row) === record) && (!state.isReading || filter);
-  const [kind, position] = start.split(/:(.*)/s);
+  const isApart = record && !shown.some((row) => idOf(row) === record) && (!isReading || filter);
   return html`<div class="bar">
-      <${Search} wide value=${filter} label="Filter" onChange=${(text) => set({ filter: text })}
+      <${Search} wide value=${filter} label="Filter" onChange=${(text) => choose({ filter: text })}
         placeholder="Filter: words, key:42, value.total>100" />
-      <${Select} label="Start" value=${kind} options=${STARTS}
-        onChange=${(next) => set({ live: null, start: next === "newest" ? null : next === "offset" ? "offset:0" : next === "time" ? `time:${Date.now() - 3600000}` : next })} />
-      <${Position} kind=${kind} value=${position} onChange=${(next) => set({ start: `${kind}:${next}` })} />
-      <${Search} value=${partitions} label="Partitions" placeholder="all partitions" onChange=${(text) => set({ partitions: text })} />
-      ${kind === "newest" && html`<${Check} value=${isLive} onChange=${(on) => set({ live: on ? 1 : null })}>live<//>`}
+      <${Start} start=${start} />
+      <${Search} value=${partitions} label="Partitions" placeholder="all partitions" onChange=${(text) => choose({ partitions: text })} />
+      <${Check} value=${isLive} onChange=${(on) => change({ live: on ? null : 0 })}>live<//>
       <span class="grow"></span>
       <div class="actions">
-        <${Columns} rows=${state.rows} columns=${columns} onChange=${(names) => change("topic", parameters, { columns: columnsText(names) })} />
-        <button onClick=${() => change("topic", parameters, { copy: "view" })}>Send to…</button>
-        <${Menu} title="Export">
-          ${["csv", "jsonl"].map((format) => html`<a data-closes download
-            href=${url(api("export", { ...wanted, limit: null, format, start: format === "jsonl" && start === "newest" ? "oldest" : start }))}>${format === "csv" ? "CSV" : "JSON Lines"}</a>`)}
-        <//>
-        <${CopyAs} items=${forRecords(cluster, wanted)} />
+        <${Columns} rows=${shown.filter((row) => !row.gap)} columns=${columns} onChange=${(names) => change({ columns: columnsText(names) })} />
+        <button onClick=${() => change({ copy: "view" })}>Send to…</button>
+        <${Menu} title="Export"><${Export} wanted=${wanted} columns=${parameters.columns} /><//>
+        <${CopyAs} items=${forRecords(cluster, { ...wanted, limit: limit === STEP ? null : limit })} />
       </div>
     </div>
-    ${parameters.copy && html`<${CopyRecords} parameters=${parameters} onClose=${() => change("topic", parameters, { copy: null })} />`}
-    <${Progress} state=${state} stop=${stop} isFiltered=${Boolean(filter)} />
-    <${Problem} text=${state.problem || state.warnings?.join(". ")} />
+    ${parameters.copy && html`<${CopyRecords} parameters=${parameters} onClose=${() => change({ copy: null })} />`}
+    <${Problem} text=${list.problem} />
+    <${Warnings} title="Incomplete" texts=${list.incomplete} /><${Warnings} texts=${list.warnings} />
+    <div class="listing"><${Summary} list=${list} isFiltered=${Boolean(filter)} isNewest=${start === "newest"} />${pager}</div>
     ${isApart && html`<section class="apart">
       <header class="head">
         <h2>This record is not in the list below</h2>
-        <button class="plain" aria-label="Close the record" onClick=${() => change("topic", parameters, { record: null })}>✕</button>
+        <button class="plain" aria-label="Close the record" onClick=${() => change({ record: null })}>✕</button>
       </header>
-      <${Detail} id=${record} parameters=${parameters} />
+      <${Detail} key=${list.reading} id=${record} parameters=${parameters} />
     </section>`}
-    ${(state.rows.length > 0 || key_decoder || value_decoder) && html`<${Table} rows=${state.rows} columns=${columns} parameters=${parameters} />`}
-    ${!state.rows.length && !state.isReading && !state.problem &&
+    ${(shown.length > 0 || key_decoder || value_decoder) && html`<${Table} list=${list} rows=${shown} columns=${columns} parameters=${parameters} />`}
+    ${!rows.length && isComplete && !list.held.length && !list.behind && !list.problem && !list.incomplete.length &&
     html`<${Empty}>${filter ? "No record matches the filter." : "There are no records here."}<//>`}
-    ${!state.isReading && state.isComplete === false && html`<p class="pager">
-      <button onClick=${() => change("topic", parameters, { limit: Math.min(limit * 4, 10000) })}>Show more</button>
-    </p>`}`;
+    ${rows.length >= ROWS_MAX && offset + STEP >= ROWS_MAX && html`<p class="notice">A list has at most ${number(ROWS_MAX)} records.
+      To see others, filter them, start at another offset or time, or export them.</p>`}
+    ${shown.length > 20 && pager}`;
 }
 
-const idOf = (row) => `${row.partition}.${row.offset}`;
+function Start({ start }) {
+  const [kind, position] = start.split(/:(.*)/s);
+  const firsts = { newest: null, oldest: "oldest", offset: "offset:0", time: `time:${Date.now() - HOUR_MS}` };
+  const chooseTime = (text) => Number.isFinite(parseInputTime(text)) && choose({ start: `time:${parseInputTime(text)}` });
+  return html`<${Select} label="Start" value=${kind} options=${STARTS} onChange=${(next) => choose({ start: firsts[next] })} />
+    ${kind === "offset" && html`<${Search} type="number" min="0" label="Offset" value=${position}
+      onChange=${(text) => text && choose({ start: `offset:${text}` })} />`}
+    ${kind === "time" && html`<${Search} type="datetime-local" step="1" label="Time" onChange=${chooseTime}
+      value=${inputTime(/^\d+$/.test(position) ? Number(position) : Date.parse(position))} /><small>${zone()}</small>`}`;
+}
 
-function Table({ rows, columns, parameters }) {
+// A download cannot show an error, so the export is first requested up to its headers.
+function Export({ wanted, columns }) {
+  const form = useForm(`export ${JSON.stringify(wanted)}`, {}, async ({ format }, allow) => {
+    const fields = format === "csv" ? { columns } : { start: wanted.start === "newest" ? "oldest" : wanted.start };
+    const path = api("export", { ...wanted, ...fields, format, allow: allow.join() });
+    await (await request(path)).body.cancel();
+    Object.assign(document.createElement("a"), { href: url(path), download: "" }).click();
+    return "The download has begun.";
+  });
+  const download = (format) => {
+    form.set({ format });
+    form.submit();
+  };
+  return html`<${Act} onClick=${() => download("csv")}>CSV<//><${Act} onClick=${() => download("jsonl")}>JSON Lines<//>
+    <${Outcome} form=${form} anyway="Export the rest" />`;
+}
+
+function Summary({ list, isFiltered, isNewest }) {
+  const { rows, held, isReading, isComplete, isStopped, progress, behind } = list;
+  const count = rows.filter((row) => !row.gap).length;
+  const isWhole = isComplete && count === rows.length && !list.incomplete.length;
+  const matches = isWhole ? `${plural(count, "record")} ${count === 1 ? "matches" : "match"}` : `at least ${number(count)} match`;
+  const heldCount = `${held.some((row) => row.gap) ? "at least " : ""}${plural(held.filter((row) => !row.gap).length, "new record")}`;
+  return html`<div class="progress">
+    <i style=${{ width: isReading && progress?.total ? `${(100 * progress.done) / progress.total}%` : 0 }}></i>
+    ${isReading && isFiltered && progress && html`<span>${number(progress.done)} of ${number(progress.total)} records searched</span>
+      <button class="plain" onClick=${list.stop}>Stop</button>`}
+    ${isStopped && html`<span>stopped after ${plural(progress.done, "record")}</span><button class="plain" onClick=${list.reload}>Search again</button>`}
+    ${isFiltered && !isReading && count > 0 && html`<span>${matches}</span>`}
+    ${behind > 0 && html`<span>${plural(behind, "new record")} still to be read</span>`}
+    ${held.length > 0 && html`<button class="plain link" onClick=${() => {
+      list.release();
+      if (isNewest) change({ offset: null, record: null });
+    }}>Show ${heldCount}</button>`}
+  </div>`;
+}
+
+function Table({ list, rows, columns, parameters }) {
   const stateOf = useTransactions(rows);
   const heading = (title, name) => html`<th>${title} <${Select} label=${`Decoder of the ${title.toLowerCase()}`} options=${DECODERS}
-    value=${parameters[name] || "auto"} onChange=${(next) => change("topic", parameters, { [name]: next === "auto" ? null : next })} /></th>`;
+    value=${parameters[name] || "auto"} onChange=${(next) => change({ [name]: next === "auto" ? null : next })} /></th>`;
+  // A live row can move away between pressing and releasing the button.
+  const pressed = useRef(null);
+  const idAt = (event) => event.target.closest("tr")?.dataset.record;
   const toggle = (event) => {
-    const id = event.target.closest("tr").dataset.record;
-    if (id && !String(getSelection())) change("topic", parameters, { record: id === parameters.record ? null : id });
+    const id = event.detail ? pressed.current : idAt(event);
+    if (id && !String(getSelection())) change({ record: id === parameters.record ? null : id });
   };
+  const gap = (row) => html`<tr key=${row} class="gap"><td colspan=${5 + columns.length}>${row.gap}.
+    ${" "}<button class="plain link" onClick=${() => {
+      change({ live: 0, offset: null });
+      list.reload();
+    }}>Pause, and read the list again</button></td></tr>`;
   return html`<div class="scroll"><table class="records">
     <thead><tr>
       <th>Time</th><th class="number">Partition</th><th class="number">Offset</th>${heading("Key", "key_decoder")}
       ${columns.map((name) => html`<th class="field" title=${name}>${name.replace(/^value\./, "")}</th>`)}
       ${heading("Value", "value_decoder")}
     </tr></thead>
-    <tbody onClick=${toggle}>${rows.map((row) => html`<${Row} key=${idOf(row)} row=${row} state=${stateOf(row)}
-      columns=${columns} openIn=${parameters.record === idOf(row) ? parameters : null} />`)}</tbody>
+    <tbody onPointerDown=${(event) => (pressed.current = idAt(event))} onClick=${toggle}>${rows.map((row) => (row.gap ? gap(row) : html`<${Row}
+      key=${`${list.reading} ${idOf(row)}`} row=${row} state=${stateOf(row)} columns=${columns} openIn=${parameters.record === idOf(row) ? parameters : null} />`))}</tbody>
   </table></div>`;
 }
 
@@ -155,35 +180,4 @@ export function Part({ part: { kind, text, problem } }) {
   return html`${problem && html`<span class="tag mark bad" title=${problem}>not decoded</span>`}
     <${Kind} kind=${kind} />
     ${text ? html`<span class="shown">${text.slice(0, LINE_CHARACTERS)}</span>` : html`<span class="null">empty</span>`}`;
-}
-
-// What is being read, or what has been left out.
-function Progress({ state, stop, isFiltered }) {
-  const { isReading, progress, skipped, isStopped } = state;
-  const isLong = isReading && progress && progress.done < progress.total;
-  const share = progress && progress.total ? (100 * progress.done) / progress.total : 0;
-  return html`<div class="progress">
-    <i style=${{ width: isReading ? `${share}%` : 0 }}></i>
-    ${isLong && isFiltered && html`<span>${number(progress.done)} of ${number(progress.total)} records searched</span>
-      <button class="plain" onClick=${stop}>Stop</button>`}
-    ${isStopped && progress && html`<span>stopped after ${plural(progress.done, "record")}</span>`}
-    ${skipped > 0 && html`<span>${plural(skipped, "new record")} not shown: too many at once</span>`}
-  </div>`;
-}
-
-// The offset or time to start from. Times are in the zone that the page shows.
-function Position({ kind, value, onChange }) {
-  if (kind === "offset") {
-    return html`<input type="number" min="0" aria-label="Offset" value=${value}
-      onChange=${(event) => onChange(event.currentTarget.value || "0")} />`;
-  }
-  if (kind !== "time") return null;
-  const ms = /^\d+$/.test(value) ? Number(value) : Date.parse(value);
-  const shift = isUtc() ? 0 : new Date(ms).getTimezoneOffset() * 60000;
-  const shown = Number.isFinite(ms) ? new Date(ms - shift).toISOString().slice(0, 19) : "";
-  const changed = (event) => {
-    const next = Date.parse(event.currentTarget.value + (isUtc() ? "Z" : ""));
-    if (Number.isFinite(next)) onChange(next);
-  };
-  return html`<input type="datetime-local" step="1" aria-label="Time" value=${shown} onChange=${changed} />`;
 }

@@ -1,113 +1,127 @@
 // One subject: its versions, their differences, and a new version that is checked while it is typed.
 
-import { address, change, go, send, useLoaded } from "./api.js";
+import { address, ask, change, get, go, send, useLoaded, useResult } from "./api.js";
 import { difference } from "./difference.js";
-import { pretty } from "./format.js";
-import { Copy, CopyAs, Danger, Dialog, Link, Problem, Select } from "./parts.js";
+import { plural, pretty } from "./format.js";
+import { Choice, Danger, Discard, Form, Outcome, Submit, useForm } from "./forms.js";
+import { Copy, CopyAs, Dialog, Link, Problem, Select } from "./parts.js";
 import { curl } from "./snippets.js";
 import { Tree } from "./tree.js";
-import { html, useEffect, useState } from "./vendor/preact-htm.js";
+import { html } from "./vendor/preact-htm.js";
 
-const ROOT = "/api/registry";
+export const ROOT = "/api/registry";
+export const EVERY_MS = 3000;
 const LEVELS = ["BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"];
 const KINDS = [["AVRO", "Avro"], ["JSON", "JSON Schema"], ["PROTOBUF", "Protobuf"]];
 
 const pathOf = (subject) => `${ROOT}/subjects/${encodeURIComponent(subject)}`;
 const text = (found) => (found ? (found.schemaType === "PROTOBUF" ? found.schema : pretty(found.schema)) : "");
+const problemOf = ({ error }, missing) => (error?.status === 404 ? missing : error?.message);
 
 export function SchemaPage({ parameters }) {
   const { subject, compare, create } = parameters;
-  const [versions, problem, reload] = useLoaded(`${pathOf(subject)}/versions`);
-  const version = Number(parameters.version) || (versions && versions[versions.length - 1]);
-  const [shown] = useLoaded(version ? `${pathOf(subject)}/versions/${version}` : null);
-  const [other] = useLoaded(compare ? `${pathOf(subject)}/versions/${compare}` : null);
-  const [config, , reloadConfig] = useLoaded(`${ROOT}/config/${encodeURIComponent(subject)}?defaultToGlobal=true`);
-  const [failure, setFailure] = useState("");
-  const act = async (path, value, method, done) => {
-    try {
-      setFailure("");
-      await send(path, value, method);
-      done();
-    } catch (error) {
-      setFailure(error.message);
-    }
-  };
-  const level = config && config.compatibilityLevel;
-  const set = (changes) => change("schema", parameters, changes);
+  const listed = useLoaded(`${pathOf(subject)}/versions`, EVERY_MS);
+  const versions = listed.value ?? [];
+  const version = parameters.version || versions.at(-1);
+  const useVersion = (wanted) => useLoaded(wanted && listed.value ? `${pathOf(subject)}/versions/${encodeURIComponent(wanted)}` : null, EVERY_MS);
+  const [chosen, other] = [useVersion(version), useVersion(compare)];
+  const shown = chosen.value;
   return html`<header class="head">
       <h1 class="text">${subject}</h1>
-      <div class="actions">
-        <${CopyAs} items=${[["curl", curl(`${pathOf(subject)}/versions/${version || "latest"}`)]]} />
-        <${Danger} question="Delete all versions?"
-          onClick=${() => act(pathOf(subject), undefined, "DELETE", () => go(address("schemas")))}>Delete<//>
-        <button class="main" onClick=${() => set({ create: 1 })}>New version</button>
-      </div>
+      ${listed.value && html`<div class="actions">
+        <${CopyAs} items=${[["curl", curl(`${pathOf(subject)}/versions/${version}`)]]} />
+        <${Danger} title=${`Delete ${subject}?`} button="Delete the subject"
+          loses=${`The subject and its ${plural(versions.length, "version")} are deleted, so serializers no longer find them. Existing records can still be decoded.`}
+          act=${() => send(pathOf(subject), undefined, "DELETE").then(() => go(address("schemas")))}>Delete<//>
+        <button class="main" disabled=${!shown} onClick=${() => change({ create: 1 })}>New version</button>
+      </div>`}
     </header>
-    <${Problem} text=${failure || problem} />
-    <div class="bar">
-      <nav class="versions">${(versions || []).map((each) => html`<${Link} to=${address("schema", { subject, version: each, compare })}
-        aria-current=${each === version ? "page" : null}>version ${each}<//>`)}</nav>
-      ${versions && versions.length > 1 && html`<${Select} label="Compare" value=${compare || ""}
-        options=${[["", "compare with …"], ...versions.filter((each) => each !== version).map((each) => [String(each), `changes since ${each}`])]}
-        onChange=${(next) => set({ compare: next })} />`}
+    <${Problem} text=${problemOf(listed, `There is no subject ${subject}. It may have been deleted.`) ||
+      problemOf(chosen, `There is no version ${version} of this subject. Choose one below.`) || problemOf(other, `There is no version ${compare} to compare with.`)} />
+    ${listed.value && html`<div class="bar">
+      <nav class="versions">${versions.map((each) => html`<${Link} to=${address("schema", { subject, version: each, compare })}
+        aria-current=${each === shown?.version ? "page" : null}>version ${each}<//>`)}</nav>
+      ${versions.length > 1 && html`<${Select} label="Compare" value=${compare || ""} onChange=${(next) => change({ compare: next })}
+        options=${[["", "compare with …"], ...versions.filter((each) => each !== shown?.version).map((each) => [String(each), `changes since ${each}`])]} />`}
       <span class="grow"></span>
-      ${level && html`<label>compatibility <${Select} label="Compatibility" value=${level} options=${LEVELS.map((each) => [each, each])}
-        onChange=${(next) => act(`${ROOT}/config/${encodeURIComponent(subject)}`, { compatibility: next }, "PUT", reloadConfig)} /></label>`}
-    </div>
-    ${shown && html`<p class="facts"><span>id ${shown.id}</span><span>${shown.schemaType || "AVRO"}</span>
-      ${(shown.references || []).map((each) => html`<span>refers to <${Link} to=${address("schema", each)}>${each.name}<//></span>`)}
-      <${Copy} text=${shown.schema}>Copy<//></p>`}
-    ${shown && (compare && other
-      ? html`<pre class="code">${difference(text(other), text(shown)).map(([sign, line]) => html`<span class=${sign === "+" ? "added" : sign === "-" ? "removed" : ""}>${`${sign} ${line}\n`}</span>`)}</pre>`
-      : shown.schemaType === "PROTOBUF" ? html`<pre class="code">${shown.schema}</pre>` : html`<div class="code"><${Tree} text=${shown.schema} /></div>`)}
-    ${create && shown && html`<${NewVersion} subject=${subject} latest=${shown} onClose=${(isRegistered) => {
-      set({ create: null, version: isRegistered ? null : parameters.version });
-      reload();
-    }} />`}`;
+      <${Level} subject=${subject} />
+    </div>`}
+    ${shown && html`<${Version} shown=${shown} other=${other.value} />`}
+    ${create && shown && html`<${NewVersion} subject=${subject} base=${shown} onRegistered=${listed.reload} />`}`;
 }
 
-// `latest`: the schema to start from; without one the subject is new.
-export function NewVersion({ subject, latest, onClose }) {
-  const [name, setName] = useState(subject || "");
-  const [kind, setKind] = useState((latest && latest.schemaType) || "AVRO");
-  const [schema, setSchema] = useState(text(latest));
-  const [check, setCheck] = useState({});
-  const body = { schema, schemaType: kind, references: latest ? latest.references : undefined };
-  useEffect(() => {
-    if (!latest || !schema.trim()) return undefined;
-    const timer = setTimeout(async () => {
-      try {
-        const path = `${ROOT}/compatibility/subjects/${encodeURIComponent(name)}/versions?verbose=true`;
-        setCheck(await send(path, body));
-      } catch (error) {
-        setCheck({ problem: error.message });
-      }
-    }, 300);
-    return () => clearTimeout(timer);
-  }, [schema, kind]);
-  const register = async (event) => {
-    event.preventDefault();
-    try {
-      await send(`${pathOf(name)}/versions`, body);
-      if (latest) onClose(true);
-      else go(address("schema", { subject: name }));
-    } catch (error) {
-      setCheck({ problem: error.message });
-    }
-  };
-  return html`<${Dialog} title=${latest ? `New version of ${subject}` : "New schema"} onClose=${() => onClose(false)}>
-    <form class="fields" onSubmit=${register}>
-      ${!latest && html`<div class="row">
-        <label>Subject <input required placeholder="orders-value" value=${name} onInput=${(event) => setName(event.currentTarget.value)} /></label>
-        <${Select} label="Type" value=${kind} options=${KINDS} onChange=${setKind} />
+function Version({ shown, other }) {
+  const line = ([sign, content]) => html`<span class=${sign === "+" ? "added" : sign === "-" ? "removed" : ""}>${`${sign} ${content}\n`}</span>`;
+  return html`<p class="facts"><span>id ${shown.id}</span><span>${shown.schemaType || "AVRO"}</span>
+      ${(shown.references || []).map((each) => html`<span>refers to <${Link} to=${address("schema", { subject: each.subject, version: each.version })}>${each.name}<//></span>`)}
+      <${Copy} text=${shown.schema}>Copy<//></p>
+    ${other
+      ? html`<pre class="code">${difference(text(other), text(shown)).map(line)}</pre>`
+      : shown.schemaType === "PROTOBUF" ? html`<pre class="code">${shown.schema}</pre>` : html`<div class="code"><${Tree} text=${shown.schema} /></div>`}`;
+}
+
+function Level({ subject }) {
+  const path = `${ROOT}/config/${encodeURIComponent(subject)}`;
+  const { value, reload } = useLoaded(`${path}?defaultToGlobal=true`, EVERY_MS);
+  const form = useForm(`level ${subject}`, { level: value?.compatibilityLevel }, async ({ level }) => {
+    await send(path, { compatibility: level }, "PUT");
+    reload();
+    return "Saved";
+  });
+  return value && html`<${Form} form=${form} class="inline">
+    <label>compatibility <${Choice} form=${form} name="level" label="Compatibility" options=${LEVELS.map((each) => [each, each])} /></label>
+    ${form.edits && html`<${Submit} form=${form}>Save<//><${Discard} form=${form} />`}
+    <${Outcome} form=${form} />
+  <//>`;
+}
+
+// The registry words its errors as Confluent's does, with the whole schema and Java's notation. This keeps the reasons.
+export function reasonsIn(message) {
+  const described = [...message.matchAll(/description:\s*(?:'(.*?)'|"(.*?)")(?:, additionalInfo|})/gs)].map(([, single, double]) => single ?? double);
+  return described.length ? described : [message.replace(/^Invalid schema .*?details: /s, "")];
+}
+
+const unless404 = (promise) => promise.catch((error) => (error.status === 404 ? null : Promise.reject(error)));
+
+// Returns the reasons why registering would fail, or would not do what the form says.
+async function objections(subject, isNew, body) {
+  if (subject !== subject.trim()) return ["A subject must not begin or end with a space. No serializer would find it."];
+  if (isNew && (await unless404(get(`${pathOf(subject)}/versions`)))) return [`The subject ${subject} exists already. To change its schema, open it and choose "New version".`];
+  if (!body.schema.trim()) return [];
+  try {
+    const same = isNew ? null : await unless404(ask(pathOf(subject), body));
+    if (same) return [`This is version ${same.version}, so there is nothing to register. Change the schema.`];
+    const verdict = await ask(`${ROOT}/compatibility/subjects/${encodeURIComponent(subject)}/versions?verbose=true`, body);
+    return verdict.is_compatible ? [] : ["Not compatible. Change the schema, or the subject's compatibility level.", ...reasonsIn(verdict.messages.join("\n"))];
+  } catch (error) {
+    if (error.status !== 422) throw error;
+    return ["This is not a valid schema.", ...reasonsIn(error.message)];
+  }
+}
+
+// `base` is the version to start from. Without one, the subject is new.
+export function NewVersion({ subject = "", base, onRegistered }) {
+  const form = useForm(`schema ${subject}`, { name: subject, kind: base?.schemaType || "AVRO", schema: text(base) }, async () => {
+    const found = await objections(name, !base, body);
+    if (found.length) throw new Error(found.join("\n"));
+    await send(`${pathOf(name)}/versions`, body).catch((error) => Promise.reject(new Error(reasonsIn(error.message).join("\n"))));
+    onRegistered?.();
+    go(address("schema", { subject: name }), Boolean(base));
+  });
+  const { name, kind, schema } = form.draft;
+  const body = { schema, schemaType: kind, references: base?.references };
+  const check = useResult(name && !form.error ? JSON.stringify([name, body]) : null, () => objections(name, !base, body), { afterMs: 300 });
+  return html`<${Dialog} title=${base ? `New version of ${subject}` : "New schema"} onClose=${() => change({ create: null })}>
+    <${Form} form=${form}>
+      ${!base && html`<div class="row">
+        <label>Subject <input required placeholder="orders-value" ...${form.field("name")} /></label>
+        <${Choice} form=${form} name="kind" label="Type" options=${KINDS} />
       </div>`}
-      <textarea class="code" rows="18" required spellcheck="false" aria-label="Schema" value=${schema}
-        onInput=${(event) => setSchema(event.currentTarget.value)}></textarea>
-      <${Problem} text=${check.problem} />
-      ${check.is_compatible === true && html`<p class="done" role="status">Compatible</p>`}
-      ${check.is_compatible === false && html`<div class="problem" role="alert">Not compatible
-        <ul>${(check.messages || []).map((message) => html`<li>${message}</li>`)}</ul></div>`}
-      <div class="actions"><button class="main">Register</button></div>
-    </form>
+      <textarea class="code" rows="18" required spellcheck="false" aria-label="Schema" ...${form.field("schema")}></textarea>
+      <${Problem} text=${check.problem || check.value?.join("\n")} />
+      ${check.value?.length === 0 && schema.trim() && html`<p class="done" role="status">${base ? "Compatible" : "Valid"}</p>`}
+      <${Outcome} form=${form} />
+      <div class="actions"><${Discard} form=${form} /><${Submit} form=${form} disabled=${check.value?.length > 0}>Register<//></div>
+    <//>
   <//>`;
 }

@@ -78,13 +78,15 @@ function pythonBytes(base64) {
   return base64 === null ? "None" : `b"${atob(base64).replace(/[^ -~]|["\\]/g, escaped)}"`;
 }
 
-function pythonProducer(cluster, { topic, partition, copies }, { key, value, headers }) {
+// librdkafka's names for the partitioners that the console finds in a topic.
+const PARTITIONERS = { java: "murmur2_random", librdkafka: "consistent_random", sarama: "fnv1a_random" };
+
+function pythonProducer(cluster, { topic, partition, copies }, { key, value, headers, partitioner: learned = "java" }) {
   const pairs = headers.map(([name, data]) => `(${python(name)}, ${pythonBytes(data)})`);
   const given = [python(topic), `key=${pythonBytes(key)}`, `value=${pythonBytes(value)}`];
   if (pairs.length) given.push(`headers=[${pairs.join(", ")}]`);
   if (partition !== null) given.push(`partition=${partition}`);
-  // librdkafka's own partitioner has another hash than Java's and the console's.
-  const partitioner = partition === null && key !== null ? ', "partitioner": "murmur2_random"' : "";
+  const partitioner = partition === null && key !== null ? `, "partitioner": "${PARTITIONERS[learned]}"` : "";
   const large = atob(value || "").length > 900000 ? ', "message.max.bytes": 1000000000' : "";
   return (
     `from confluent_kafka import Producer\n` +
@@ -106,8 +108,8 @@ function lineOf(base64) {
 }
 
 // The tool reads lines of text, and cannot choose a partition. Null for other records.
-function consoleProducer(cluster, { topic, partition, copies }, { key, value, headers }) {
-  if (partition !== null || copies > 1 || headers.length || value === null) return null;
+function consoleProducer(cluster, { topic, partition, copies }, { key, value, headers, partitioner }) {
+  if (partition !== null || partitioner || copies > 1 || headers.length || value === null) return null;
   const parts = (key === null ? [value] : [key, value]).map(lineOf);
   if (parts.includes(null) || (key !== null && parts[0].includes("|"))) return null;
   const options = key === null ? "" : " --property parse.key=true --property 'key.separator=|'";

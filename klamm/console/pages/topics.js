@@ -2,10 +2,11 @@
 
 import { address, api, change, go, send, useLive } from "./api.js";
 import { number, rate, size } from "./format.js";
+import { Discard, Form, Outcome, Submit, useForm } from "./forms.js";
 import { Observations } from "./observations.js";
-import { Ago, Check, CopyAs, Dialog, Empty, Link, Pager, Problem, Search, Sortable, Sparkline, Warnings } from "./parts.js";
+import { Ago, Check, CopyAs, Dialog, Empty, Link, offsetOf, Pager, Search, Sortable, Sparkline, Status } from "./parts.js";
 import { forTopics } from "./snippets.js";
-import { html, useRef, useState } from "./vendor/preact-htm.js";
+import { html, useRef } from "./vendor/preact-htm.js";
 
 const STEP = 200;
 const KEPT = 30;
@@ -16,8 +17,8 @@ function useHistory(page) {
   if (page && known.current.page !== page) {
     const rates = new Map();
     for (const topic of page.topics) {
-      const before = known.current.rates.get(topic.name) || [];
-      if (topic.rate != null) rates.set(topic.name, [...before, topic.rate].slice(-KEPT));
+      const before = known.current.rates.get(topic.id) || [];
+      if (topic.rate != null) rates.set(topic.id, [...before, topic.rate].slice(-KEPT));
     }
     known.current = { page, rates };
   }
@@ -25,25 +26,26 @@ function useHistory(page) {
 }
 
 export function TopicsPage({ parameters, cluster }) {
-  const { search, internal, sort = "name", offset = 0, create } = parameters;
+  const { search, internal, sort = "name", create } = parameters;
   const path = api("topics", {
     search,
     internal,
-    offset,
+    offset: offsetOf(parameters),
     limit: STEP,
     sort: sort.replace("-", ""),
     descending: sort.startsWith("-"),
   });
-  const [[page], problem] = useLive([path]);
-  const set = (changes) => change("topics", parameters, { offset: null, ...changes });
+  const live = useLive(path);
+  const page = live.value;
+  const set = (changes) => change({ offset: null, ...changes });
   const heading = (name, text, kind) => html`<${Sortable}
     name=${name} sort=${sort} kind=${kind} onSort=${(next) => set({ sort: next })}>${text}<//>`;
-  const rates = useHistory(page && page.topics ? page : null);
+  const rates = useHistory(page);
   return html`<header class="head">
       <h1>Topics</h1>
       <div class="actions">
         <${CopyAs} items=${forTopics(cluster)} />
-        <button class="main" onClick=${() => set({ create: 1 })}>New topic</button>
+        <button class="main" onClick=${() => change({ create: 1 })}>New topic</button>
       </div>
     </header>
     <${Observations} />
@@ -51,20 +53,19 @@ export function TopicsPage({ parameters, cluster }) {
       <${Search} value=${search} placeholder="Find a topic" onChange=${(text) => set({ search: text })} />
       <${Check} value=${Boolean(internal)} onChange=${(on) => set({ internal: on ? 1 : null })}>internal topics<//>
     </div>
-    <${Problem} text=${problem} /><${Warnings} of=${page} />
-    ${page && page.topics && (page.topics.length
+    <${Status} of=${live} />
+    ${page && (page.total
       ? html`<div class="scroll"><table>
           <thead><tr>
             ${heading("name", "Name")} ${heading("partitions", "Partitions", "number narrow-hidden")} ${heading("records", "Records", "number")}
             ${heading("size", "Size", "number narrow-hidden")} ${heading("rate", "Records/s", "number")}
             <th class="narrow-hidden"></th><th>Last record</th>
           </tr></thead>
-          <tbody>${page.topics.map((topic) => html`<${Row} key=${topic.name} topic=${topic} rates=${rates.get(topic.name)} />`)}</tbody>
+          <tbody>${page.topics.map((topic) => html`<${Row} key=${topic.name} topic=${topic} rates=${rates.get(topic.id)} />`)}</tbody>
         </table></div>
-        <${Pager} offset=${page.offset} shown=${page.topics.length} total=${page.total} step=${STEP}
-          onChange=${(next) => change("topics", parameters, { offset: next })} />`
+        <${Pager} offset=${page.offset} total=${page.total} step=${STEP} />`
       : html`<${Empty}>${search ? "No topic has this name." : "There are no topics yet. Clients create them on first use."}<//>`)}
-    ${create && html`<${NewTopic} name=${search || ""} onClose=${() => set({ create: null })} />`}`;
+    ${create && html`<${NewTopic} name=${search || ""} onClose=${() => change({ create: null })} />`}`;
 }
 
 const Row = ({ topic, rates }) => html`<tr>
@@ -83,33 +84,28 @@ const Row = ({ topic, rates }) => html`<tr>
   <td>${topic.records ? html`<${Ago} ms=${topic.last} />` : "–"}</td>
 </tr>`;
 
+function settingsIn(text) {
+  const lines = text.split("\n").filter((line) => line.trim());
+  const wrong = lines.find((line) => !line.includes("="));
+  if (wrong) throw new Error(`"${wrong}" is not a setting. Write one name=value on each line.`);
+  return Object.fromEntries(lines.map((line) => line.split(/=(.*)/s, 2).map((part) => part.trim())));
+}
+
 function NewTopic({ name, onClose }) {
-  const [problem, setProblem] = useState("");
-  const create = async (event) => {
-    event.preventDefault();
-    const form = new FormData(event.currentTarget);
-    const settings = {};
-    for (const line of form.get("settings").split("\n").filter((text) => text.trim())) {
-      const [key, ...value] = line.split("=");
-      settings[key.trim()] = value.join("=").trim();
-    }
-    const count = (field) => (form.get(field) ? Number(form.get(field)) : -1);
-    const wanted = { name: form.get("name").trim(), partitions: count("partitions"), replicas: count("replicas"), settings };
-    try {
-      await send("/api/topics", wanted);
-      go(address("topic", { name: wanted.name }));
-    } catch (error) {
-      setProblem(error.message);
-    }
-  };
+  const form = useForm("new topic", { name, partitions: "", replicas: "", settings: "" }, async (draft) => {
+    const wanted = { ...draft, name: draft.name.trim(), settings: settingsIn(draft.settings) };
+    await send("/api/topics", wanted);
+    change({ create: null });
+    go(address("topic", { name: wanted.name }));
+  });
   return html`<${Dialog} title="New topic" onClose=${onClose}>
-    <form class="fields" onSubmit=${create}>
-      <label>Name <input name="name" required autofocus maxlength="249" value=${name} /></label>
-      <label>Partitions <input name="partitions" type="number" min="1" placeholder="default" /></label>
-      <label>Replicas <input name="replicas" type="number" min="1" placeholder="default" /></label>
-      <label>Settings <textarea name="settings" rows="3" placeholder="cleanup.policy=compact"></textarea></label>
-      <${Problem} text=${problem} />
-      <div class="actions"><button class="main">Create</button></div>
-    </form>
+    <${Form} form=${form}>
+      <label>Name <input required autofocus maxlength="249" ...${form.field("name")} /></label>
+      <label>Partitions <input type="number" min="1" placeholder="default" ...${form.field("partitions")} /></label>
+      <label>Replicas <input type="number" min="1" placeholder="default" ...${form.field("replicas")} /></label>
+      <label>Settings <textarea rows="3" placeholder="cleanup.policy=compact" ...${form.field("settings")}></textarea></label>
+      <${Outcome} form=${form} />
+      <div class="actions"><${Discard} form=${form} /><${Submit} form=${form}>Create<//></div>
+    <//>
   <//>`;
 }

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.key_placement import AUTO, PARTITIONERS
 from klamm.client.offsets import Position
-from klamm.console.errors import ConsoleError
-from klamm.console.event_stream import EventStream, StreamClosedError
+from klamm.console.errors import ConsoleError, listed, refused, require_complete, with_gaps
+from klamm.console.event_stream import EventStream, StreamClosedError, Writer
 from klamm.console.parameters import Parameters, time_of
 from klamm.console.records import export
+from klamm.console.records.following import follow
 from klamm.console.records.producing import base64_or_null
 from klamm.console.records.record_scan import RecordScan, ScanQuery, read_record
-from klamm.console.records.tail import Tail
-from klamm.findings import Refusal
+from klamm.findings import Kind, Refusal
 from klamm.http.message import Response
 from klamm.http.streamed_body import StreamedBody
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -41,14 +41,12 @@ Json = dict[str, Any]
 LIMIT_MAX: Final = 10_000
 _EXPORT_MAX: Final = 10_000_000
 _TRIAL_OFFSETS: Final = 1000
-_ROUND_MS: Final = 250.0
-_ROWS_PER_ROUND: Final = 200
 _PROGRESS_MS: Final = 100.0
 _OFFSETS_CHARACTERS_MAX: Final = 50_000
 """Parsing longer `source_offsets` would block the event loop."""
 _COPY_FIELDS: Final = (
     "topic", "to", "dry_run", "filter", "start", "ends", "partitions", "limit", "partitioner", "keep_timestamps",
-    "key_decoder", "value_decoder", "source_offsets", "allow",
+    "key_decoder", "value_decoder", "source_offsets", "ignore_undecoded", "allow",
 )  # fmt: skip
 
 
@@ -129,15 +127,23 @@ def _joined(indexes: list[int]) -> str:
     return ", ".join(map(str, sorted(set(indexes))))
 
 
+def _gaps(scan: RecordScan) -> list[str]:
+    return [f"partitions {reason} are left out: {_joined(indexes)}" for reason, indexes in scan.left_out.items()]
+
+
 def _ending(scan: RecordScan) -> Json:
-    """Return whether a scan has stopped at its limit, and the warnings about the result if there are any."""
-    ending: Json = {"complete": scan.is_complete}
+    """Return whether a scan has stopped at its limit, the filter's warnings, and what the result leaves out."""
     scan.selection.review(is_done=scan.is_complete)
-    warnings = list(scan.selection.warnings)
-    warnings += [f"partitions {reason} are left out: {_joined(indexes)}" for reason, indexes in scan.left_out.items()]
-    if warnings:
-        ending["warnings"] = warnings
-    return ending
+    warnings = {"warnings": list(scan.selection.warnings)} if scan.selection.warnings else {}
+    return with_gaps({"complete": scan.is_complete, **warnings}, _gaps(scan))
+
+
+class _ListedSelection(Selection):
+    """Judges a record that cannot be decoded as a record list does: as one without fields."""
+
+    @property
+    def has_undecoded(self) -> bool:
+        return False
 
 
 class Records:
@@ -153,38 +159,33 @@ class Records:
         yield from scan.run(rows.extend)
         return {"records": rows, **_ending(scan)}
 
-    def stream(self, stream: EventStream, parameters: Parameters) -> Work[None]:
+    def stream(self, parameters: Parameters) -> Work[Writer]:
         """Stream matching records and progress events. With `follow`, continue with records that are appended later."""
         query = yield from self._query(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
         cluster, clock = self._cluster.for_user(parameters.request), self._cluster.broker.clock
-        sent_ms = 0.0
-
-        def progress(done: int, total: int) -> Reply[None] | None:
-            nonlocal sent_ms
-            if not stream.is_open:
-                raise StreamClosedError
-            if clock.monotonic_ms() - sent_ms >= _PROGRESS_MS:
-                sent_ms = clock.monotonic_ms()
-                stream.send("progress", {"done": done, "total": total})
-            return None
-
-        decoders = self._decoders(parameters)
-        scan = RecordScan(cluster, decoders, query)
+        scan, is_following = RecordScan(cluster, self._decoders(parameters), query), parameters.flag("follow")
+        allowed = parameters.allowed_gaps()
         yield from scan.prepare()
-        yield from scan.run(lambda rows: stream.send("rows", rows), progress)
-        stream.send("done", _ending(scan))
-        if not parameters.flag("follow"):
-            return
-        tail = Tail(cluster, scan.selection, topic=query.topic, partitions=query.partitions)
-        yield from tail.begin({(query.topic, index): end for index, end in scan.ends.items()})
-        while stream.is_open and query.topic in self._cluster.image.topics.by_name:
-            news = yield from tail.news(_ROWS_PER_ROUND)
-            if news.rows or news.skipped:
-                stream.send("new", {"rows": news.rows, "skipped": sum(news.skipped.values())})
-            if news.warnings:
-                stream.send("warnings", news.warnings)
-            yield from stream.drained()
-            yield self._cluster.delay(_ROUND_MS)
+        require_complete(with_gaps({}, _gaps(scan)), allowed)
+
+        def write(stream: EventStream) -> Work[None]:
+            sent_ms = 0.0
+
+            def progress(done: int, total: int) -> Reply[None] | None:
+                nonlocal sent_ms
+                if not stream.is_open:
+                    raise StreamClosedError
+                if clock.monotonic_ms() - sent_ms >= _PROGRESS_MS:
+                    sent_ms = clock.monotonic_ms()
+                    stream.send("progress", {"done": done, "total": total})
+                return None
+
+            yield from scan.run(lambda rows: stream.send("rows", rows), progress)
+            stream.send("done", _ending(scan))
+            if is_following:
+                yield from follow(cluster, stream, scan)
+
+        return write
 
     def one(self, parameters: Parameters) -> Work[Json]:
         """Return one untruncated record, including its raw key, value and headers in base64."""
@@ -205,24 +206,23 @@ class Records:
     def export(self, steps: Scope, parameters: Parameters) -> Work[Response]:
         """Stream all matching records as a file download.
 
-        The headers name the partitions that are left out. If another one fails later, the download is aborted.
+        It is refused if partitions cannot be read, unless that is allowed. If the result turns out incomplete later,
+        the download is aborted.
         """
         query = yield from self._query(parameters, parameters.number("limit", _EXPORT_MAX, 1, _EXPORT_MAX))
         kind = parameters.text("format", "csv")
         is_jsonl = kind == "jsonl"
         query = query._replace(is_whole=True, has_bytes=is_jsonl, keeps_offset_order=is_jsonl and not query.newest)
-        content_type, head, formatted = export.writer(kind)
+        content_type, head, formatted = export.writer(kind, parameters.text("columns", ""))
         cluster, decoders = self._cluster.for_user(parameters.request), self._decoders(parameters)
         scan = RecordScan(cluster, decoders, query)
+        has_limit, allowed = parameters.get("limit") is not None, parameters.allowed_gaps()
         yield from scan.prepare()
+        require_complete(with_gaps({}, _gaps(scan)), allowed)
         headers = [("Content-Disposition", f'attachment; filename="{query.topic}.{kind}"')]
         warnings = yield from self._first_filter_warnings(parameters, query._replace(partitions=list(scan.ends)))
         parameters.refuse_unused()
-        for reason, indexes in scan.left_out.items():
-            warning = f"the export of {query.topic} leaves out partitions {reason}: {_joined(indexes)}"
-            log.warning("%s", warning)
-            warnings.append(warning)
-        headers += [("Warning", f"299 klamm {json.dumps(warning)}") for warning in warnings]
+        headers += [("Warning", f"299 klamm {json.dumps(warning)}") for warning in [*warnings, *_gaps(scan)]]
 
         def begin(body: StreamedBody) -> None:
             def progress(done: int, total: int) -> Reply[None] | None:
@@ -233,6 +233,8 @@ class Records:
             def work() -> Work[None]:
                 try:
                     yield from scan.run(found, progress)
+                    if not has_limit and not scan.is_complete:
+                        raise ConsoleError(503, f"it has reached the limit of {_EXPORT_MAX:,} records")
                     body.close()
                 except StreamClosedError:
                     return
@@ -264,7 +266,7 @@ class Records:
         return scan.selection.warnings
 
     def copy(self, parameters: Parameters) -> Work[Json]:
-        """Send the matching records to the topic `to`. After a failure midway, the result has an `error`.
+        """Send the matching records to the topic `to`. After a failure midway, the error's body has the result.
 
         A dry run returns the `findings` for which the copy would be refused.
         """
@@ -275,7 +277,8 @@ class Records:
         cluster.topic(plan.source, *plan.partitions)
         cluster.topic(plan.target)
         try:
-            copy = Copy(plan, Selection(test, decoders), cluster.run)
+            selection = (_ListedSelection if parameters.flag("ignore_undecoded") else Selection)(test, decoders)
+            copy = Copy(plan, selection, cluster.run)
             yield from copy.begin(cluster.broker.kafka_clock.time_ms())
         except ValueError as error:
             raise ConsoleError(400, str(error)) from None
@@ -286,7 +289,7 @@ class Records:
             try:
                 allowed.enforce(findings)
             except Refusal as refusal:
-                raise ConsoleError(409, str(refusal)) from None
+                raise refused(refusal) from None
             yield from copy.begin_sending()
             while not copy.is_done:
                 yield from copy.step(cluster.broker.kafka_clock.time_ms())
@@ -294,8 +297,12 @@ class Records:
         for each, target in copy.examples:
             row = yield from ShownRecord(*each.partition, each.record, decoders).row()
             examples.append(row | {"to_partition": target})
-        found = [{"kind": str(kind), "text": text} for kind, text in findings]
-        return {**copy.result(), "examples": examples, "findings": found}
+        result = {**copy.result(), "examples": examples, "findings": listed(findings)}
+        if copy.error is not None:
+            raise ConsoleError(503, copy.error, result | {"undecoded": selection.has_undecoded})
+        return require_complete(
+            with_gaps(result, [text for kind, text in findings if kind is Kind.INCOMPLETE]), allowed
+        )
 
     def _query(self, parameters: Parameters, limit: int) -> Work[ScanQuery]:
         query = query_from(parameters, limit)

@@ -6,12 +6,15 @@ import json
 import re
 from collections.abc import Callable, Iterable
 from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
+from urllib.parse import unquote
 
 from klamm.console.errors import ConsoleError
 from klamm.kproto.records import Record
+from klamm.record_tools.field_paths import MISSING, route_of, value_at
 from klamm.record_tools.formats import NUMBERS
-from klamm.schemas.exact_json import is_json
+from klamm.schemas.exact_json import is_json, read_exact, write_exact
 from klamm.schemas.exported_records import SCHEMA_KINDS, raw_entry
 from klamm.schemas.fingerprints import fingerprint_field
 from klamm.schemas.record_json import PARTS
@@ -24,6 +27,7 @@ Json = dict[str, Any]
 
 _FORMULA: Final = re.compile(r"'*(\s*[=+\-@＝＋－＠]|[\t\r\n])")  # noqa: RUF001  # spreadsheets accept full-width signs
 _NUMBER: Final = re.compile(r"[-+]?\d+(\.\d+)?")
+_FIELD: Final = re.compile(r"(key|value)[.\[].+|headers\..*", re.DOTALL)
 COLUMNS: Final = (
     "partition",
     "offset",
@@ -38,10 +42,17 @@ COLUMNS: Final = (
 )
 
 
-def writer(kind: str) -> tuple[str, str, Callable[[Iterable[Json]], str]]:
-    """Return a format's content type, file header and row formatter. Raises ConsoleError for an unknown format."""
+def writer(kind: str, columns: str = "") -> tuple[str, str, Callable[[Iterable[Json]], str]]:
+    """Return a format's content type, file header and row formatter. Raises ConsoleError for an unknown format.
+
+    `columns` names further fields for CSV, such as `value.id,headers.trace`. A name's own commas are percent-encoded.
+    """
+    fields = [unquote(name) for name in columns.split(",") if name]
+    if fields and (kind != "csv" or not all(map(_FIELD.fullmatch, fields))):
+        raise ConsoleError(400, "columns is for the format csv, and takes fields such as value.id,headers.trace")
     if kind == "csv":
-        return "text/csv; charset=utf-8", "\ufeff" + ",".join(COLUMNS) + "\r\n", _csv
+        head = ",".join([*COLUMNS, *map(csv_cell, fields)])
+        return "text/csv; charset=utf-8", f"\ufeff{head}\r\n", partial(_csv, fields)
     if kind == "jsonl":
         return "application/x-ndjson; charset=utf-8", "", _json_lines
     raise ConsoleError(400, f"unknown format {kind!r}: use csv or jsonl")
@@ -74,13 +85,27 @@ def csv_cell(text: str) -> str:
     return '"' + text.replace('"', '""') + '"'
 
 
-def _csv(rows: Iterable[Json]) -> str:
+def _field(row: Json, name: str) -> str:
+    """Return a field as a record list shows it. A repeated header is a JSON array, and a missing field is empty."""
+    if name.startswith("headers."):
+        values = [value for key, value in row["headers"] if key == name.removeprefix("headers.")]
+        found = values if len(values) > 1 else next(iter(values), MISSING)
+    else:
+        part, *route = route_of(name)
+        try:
+            found = value_at(read_exact(row[part]["text"]), route)
+        except ValueError:
+            found = MISSING
+    return "" if found is MISSING else found if isinstance(found, str) else write_exact(found)
+
+
+def _csv(fields: list[str], rows: Iterable[Json]) -> str:
     return "".join(
         f"{row['partition']},{row['offset']},{_time(row['timestamp'])},"
         f"{csv_cell(row['key']['text'])},{csv_cell(row['value']['text'])},"
         f"{csv_cell(json.dumps(row['headers'], ensure_ascii=False) if row['headers'] else '')},"
         f"{row['key']['kind']},{row['value']['kind']},{' '.join(row.get('header_kinds', ()))},"
-        f"{row.get('transaction', '')}\r\n"
+        f"{row.get('transaction', '')}{''.join(f',{csv_cell(_field(row, name))}' for name in fields)}\r\n"
         for row in rows
     )
 

@@ -11,8 +11,9 @@ from urllib.parse import quote
 from uuid import UUID
 
 from klamm.client.operation import LOOKUP_CLIENT_ID
+from klamm.client.partitioners import JAVA
 from klamm.client.producing import NewRecord, Producer
-from klamm.console.errors import ConsoleError
+from klamm.console.errors import ConsoleError, refused
 from klamm.console.parameters import Parameters
 from klamm.findings import Finding, Kind, Refusal
 from klamm.kproto.errors import KafkaError
@@ -105,7 +106,7 @@ class Producing:
         return {"topic": topic.name, "count": copies, "partition": last.partition, "offset": last.offset}
 
     def encode(self, cluster: Cluster, parameters: Parameters) -> Work[Json]:
-        """Return the key, value and headers that `produce` would send, in base64."""
+        """Return the key, value and headers that `produce` would send, in base64, and any partitioner but Java's."""
         _check_fields(parameters)
         name = parameters.text("topic", "")
         topic = cluster.image.topics.by_name.get(name)
@@ -115,7 +116,12 @@ class Producing:
             headers = yield from entered.headers()
             parts: Json = {"headers": [[name, base64_or_null(data)] for name, data in headers]}
             for part in PARTS:
-                parts[part] = base64_or_null((yield from entered.part(part, headers)))
+                data = yield from entered.part(part, headers)
+                parts[part] = base64_or_null(data)
+                if part == "key" and data is not None:
+                    yield from entered.check.before_writing([NewRecord(None, data, None, (), None)], 0)
+            if entered.check.partitioner != JAVA:
+                parts["partitioner"] = entered.check.partitioner
         return parts
 
     def schemas(self, parameters: Parameters) -> Work[Json]:
@@ -178,8 +184,9 @@ class _InputSerializer:
         try:
             self._allowed.enforce([*self._findings.values(), *findings])
         except Refusal as refusal:
-            sent = f"\nThe first {sent_count} copies have been sent" if sent_count else ""
-            raise ConsoleError(409, f"{refusal}{sent}") from None
+            if sent_count:  # sending all copies again would be no way out
+                raise ConsoleError(409, f"{refusal}\nThe first {sent_count} copies have been sent") from None
+            raise refused(refusal) from None
 
     def part(self, part: str, headers: Headers, copy: int | None = None) -> Work[bytes | None]:
         """Serialize the key or value. JSON for a topic that has a schema is encoded with it."""

@@ -92,6 +92,7 @@ class RecordScan:
 
     def __init__(self, cluster: Cluster, decoders: Decoders, query: ScanQuery) -> None:
         self._cluster, self._decoders, self._query = cluster, decoders, query
+        self.topic_id = cluster.topic(query.topic).topic_id
         self._lanes: list[_Lane] = []
         self.selection = Selection(query.test, decoders)
         self._sign = -1 if query.newest else 1
@@ -102,6 +103,10 @@ class RecordScan:
         """The end offsets of the partitions when the scan began."""
         self.left_out: dict[str, list[int]] = {}
         """The partitions that the scan cannot read, by the reason, such as "that have no leader"."""
+
+    @property
+    def query(self) -> ScanQuery:
+        return self._query
 
     @property
     def is_complete(self) -> bool:
@@ -131,6 +136,8 @@ class RecordScan:
         while heap and self._left > 0 and self._done < offsets_max:
             _, _, lane = heapq.heappop(heap)
             yield from self._read(lane)
+            if self.topic_id not in self._cluster.image.topics.by_id:  # a fetch by name may have read its successor
+                raise ConsoleError(409, f"topic {self._query.topic} was deleted while it was being read")
             if lane.low < lane.high:
                 heapq.heappush(heap, (lane.bound, lane.index, lane))
             yield from self._emit(heap[0][0] if heap else float("inf"), found)

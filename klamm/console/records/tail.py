@@ -1,23 +1,31 @@
-"""Follows new records at the end of partitions, like `tail -f`."""
+"""Follows new records at the end of partitions, like `tail -f`.
+
+A position belongs to a topic's id, so a recreated topic is read from its beginning. Every record is either returned or
+counted in a `Gap`, and a partition that cannot be read keeps its position.
+"""
 
 from __future__ import annotations
 
+from collections import Counter, deque
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.client.offsets import LATEST
-from klamm.client.reading import RecordPace, fetch_marked, open_batch
+from klamm.client.offsets import EARLIEST, LATEST
+from klamm.client.reading import SHORT_STEP, RecordPace, fetch_marked, open_cursor
 from klamm.console.topics import is_internal
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.record_tools.deserializers import ShownRecord, marked
+from klamm.kproto.uuids import uuid_text
+from klamm.record_tools.deserializers import Mark, ShownRecord, marked
 from klamm.runtime.steps import in_parts
+from klamm.system.humanize import counted
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Collection
+    from collections.abc import Collection, Mapping
 
     from klamm.console.cluster import Cluster
     from klamm.console.request_observer import RequestObserver
+    from klamm.kproto.records import Record
     from klamm.kproto.request import TopicPartition
     from klamm.record_tools.selection import Selection
     from klamm.runtime.steps import Work
@@ -25,22 +33,41 @@ if TYPE_CHECKING:
 Json = dict[str, Any]
 
 _PER_STEP: Final = 200
-_OFFSETS_MAX: Final = 20_000
-"""The maximum number of new records that one call of `Tail.news` examines.
-
-If there are more, the oldest are skipped.
-"""
+_SEARCHED_MAX: Final = 20_000
+"""How many records one round tests with a filter. The others wait for the next round, because any of them may match."""
 _FETCH_BYTES: Final = 512 * 1024
+_SHRUNK_ROUNDS: Final = 8
+"""After this many rounds, a lower end offset means truncation. A new leader's end can be lower for a moment."""
+
+
+class Place(NamedTuple):
+    topic: str
+    topic_id: bytes
+    partition: int
+
+    @property
+    def key(self) -> TopicPartition:
+        return self.topic, self.partition
+
+
+class Gap(NamedTuple):
+    """Records of a topic that the rows leave out. `text` says how many, and why."""
+
+    topic: str
+    text: str
 
 
 class TailUpdate(NamedTuple):
-    """The new records that one call of `Tail.news` found.
+    """What one round has found.
 
-    `skipped` counts, by topic, the new records that are not in `rows`. `warnings` has the filter's new warnings.
+    `behind` is the number of records that are left for later rounds, and `unread` has the partitions that cannot be
+    read now. `warnings` has the filter's new warnings.
     """
 
     rows: list[Json]
-    skipped: dict[str, int]
+    gaps: list[Gap]
+    behind: int
+    unread: list[TopicPartition]
     warnings: list[str]
 
 
@@ -56,98 +83,141 @@ class Tail:
         internal: bool = False,
     ) -> None:
         """Follow `topic`, or all topics if it is None. With an `observer`, rows include the producer's client id."""
-        self._cluster, self._selection, self._observer = cluster, selection, observer
+        self._cluster, self._selection, self._observer = cluster.retrying_for(0), selection, observer
         self._topic, self._partitions, self._internal = topic, partitions, internal
         self._known_warnings = len(selection.warnings)
-        self._ends: dict[TopicPartition, int] | None = None
+        self._positions: dict[Place, int | None] = {}
+        """The next offset of each partition, or None if the partition was unavailable when following began."""
+        self._shrunk = Counter[Place]()
+        self._gaps: list[Gap] = []
+        self._skipped = Counter[str]()
 
-    def begin(self, ends: dict[TopicPartition, int] | None = None) -> Work[None]:
+    def begin(self, positions: Mapping[Place, int] | None = None) -> Work[None]:
         """Set the start offsets, which default to the current end offsets."""
-        self._ends = (yield from self._present_ends()) if ends is None else dict(ends)
+        self._positions = dict((yield from self._ends()) if positions is None else positions)
 
     def news(self, limit: int) -> Work[TailUpdate]:
-        """Return up to `limit` records that have arrived since the last call, oldest first."""
-        assert self._ends is not None
-        before, selection = self._ends, self._selection
+        """Return up to `limit` of the records that have arrived since the last call, oldest first."""
+        selection = self._selection
         selection.decoders = selection.decoders._replace(schemas=selection.decoders.schemas.fresh())
-        present = yield from self._present_ends()
-        if self._partitions is not None:
-            present = {(name, index): end for (name, index), end in present.items() if index in self._partitions}
-        grown = [(key, before.get(key, 0), end) for key, end in present.items() if end > before.get(key, 0)]
-        self._ends = {**before, **present}
-        total = sum(end - start for _, start, end in grown)
+        ends = yield from self._ends()
+        self._gaps, self._skipped = [], Counter()
+        self._positions = {place: self._position(place, end) for place, end in ends.items()}
+        unread = [place.key for place, end in ends.items() if end is None]
+        grown = {
+            place: range(start, end)
+            for place, end in ends.items()
+            if end is not None and (start := self._positions[place]) is not None and start < end
+        }
         rows: list[Json] = []
-        skipped: dict[str, int] = {}
-        share = max(min(_OFFSETS_MAX, limit * 50 if selection.has_filter else limit) // max(len(grown), 1), 1)
-        for key, start, end in grown:
-            first = max(start, end - share) if total > limit else start
-            rows += yield from self._read(key, first, end)
-            if first > start:
-                topic, _ = key
-                skipped[topic] = skipped.get(topic, 0) + first - start
+        behind = 0
+        # The smallest ranges go first, so that a busy partition does not push out a quiet one's records.
+        for number, (place, new) in enumerate(sorted(grown.items(), key=lambda item: len(item[1]))):
+            share = max((limit - len(rows)) // (len(grown) - number), 1)
+            try:
+                rows += yield from self._read(place, new, share, max(_SEARCHED_MAX // len(grown), 1))
+            except KafkaError as error:
+                if error.code != errors.TOPIC_AUTHORIZATION_FAILED:
+                    unread.append(place.key)
+                    continue
+                if self._topic is not None:
+                    raise
+                self._positions[place] = new.stop
+            behind += new.stop - (self._positions[place] or 0)
         rows.sort(key=lambda row: (row["timestamp"], row["topic"], row["partition"], row["offset"]))
-        for row in rows[:-limit]:
-            skipped[row["topic"]] = skipped.get(row["topic"], 0) + 1
+        what = "matching record" if selection.has_filter else "record"
+        self._gaps += [
+            Gap(topic, f"{counted(count, what)} left out, because too many arrived at once")
+            for topic, count in self._skipped.items()
+            if count
+        ]
         if grown:
             selection.review(is_done=False)
         warnings = selection.warnings[self._known_warnings :]
         self._known_warnings += len(warnings)
-        return TailUpdate(rows[-limit:], skipped, warnings)
+        return TailUpdate(rows, self._gaps, behind, unread, warnings)
 
-    def _is_wanted(self, name: str) -> bool:
-        return name == self._topic if self._topic is not None else self._internal or not is_internal(name)
+    def _position(self, place: Place, end: int | None) -> int | None:
+        position = self._positions.get(place, 0)
+        if end is None:
+            return position
+        if position is None:
+            self._gaps.append(Gap(place.topic, f"partition {place.partition} is back, and is followed from now on"))
+            return end
+        if end >= position:
+            self._shrunk.pop(place, None)
+            return position
+        self._shrunk[place] += 1
+        if self._shrunk[place] < _SHRUNK_ROUNDS:
+            return position
+        self._gaps.append(Gap(place.topic, f"partition {place.partition} has lost its records from offset {end} on"))
+        return end
 
-    def _present_ends(self) -> Work[dict[TopicPartition, int]]:
-        ends: dict[TopicPartition, int] = {}
-        for part in in_parts(list(self._cluster.broker.replicas), _PER_STEP):
-            ends.update({(p.topic, p.index): p.log.high_watermark for p in part if self._is_wanted(p.topic)})
+    def _ends(self) -> Work[dict[Place, int | None]]:
+        """Return the end offset of each followed partition, or None if it cannot be read."""
+        topics, own = self._cluster.image.topics.by_name, dict[Place, int]()
+        names = [name for name in topics if self._internal or not is_internal(name)] if self._topic is None else None
+        places = (
+            Place(name, topics[name].topic_id, index)
+            for name in ([self._topic] if names is None else names)
+            if name in topics
+            for index in topics[name].partitions
+            if self._partitions is None or index in self._partitions
+        )
+        for replicas in in_parts(list(self._cluster.broker.replicas), _PER_STEP):
+            own.update({Place(each.topic, each.topic_id, each.index): each.log.high_watermark for each in replicas})
             yield
-        if len(self._cluster.image.cluster.brokers) > 1:
-            topics = self._cluster.image.topics.by_name
-            others = [
-                (name, index)
-                for name in (topics if self._topic is None else [self._topic])
-                if name in topics and self._is_wanted(name)
-                for index, partition in topics[name].partitions.items()
-                if partition.leader != self._cluster.broker.node_id
-            ]
-            remote_ends = yield from self._cluster.offsets(others, LATEST)
-            ends.update({key: row.offset for key, row in remote_ends.items()})
-        return ends
+        ends: dict[Place, int | None] = {}
+        for part in in_parts(places, _PER_STEP):
+            ends.update({place: own.get(place) for place in part})
+            yield
+        others = [place for place, end in ends.items() if end is None]
+        found = yield from self._cluster.offsets([place.key for place in others], LATEST)
+        return ends | {place: found[place.key].offset for place in others if place.key in found}
 
-    def _read(self, key: TopicPartition, start: int, end: int) -> Work[list[Json]]:
-        """Return the rows of a partition's matching records in an offset range."""
-        rows: list[Json] = []
-        offset = start
-        while offset < end:
-            try:
-                fetched = yield from self._cluster.run(fetch_marked(key, offset, _FETCH_BYTES))
-            except KafkaError as error:
-                if error.code == errors.TOPIC_AUTHORIZATION_FAILED and self._topic is not None:
-                    raise
-                return rows  # the topic is deleted, its leader has changed, or the user may not read it
+    def _read(self, place: Place, new: range, rows_max: int, searched_max: int) -> Work[list[Json]]:
+        """Return the newest matches among a partition's new offsets, and move its position. Raises KafkaError."""
+        wanted = new[:searched_max] if self._selection.has_filter else new[-rows_max:]
+        matches: deque[tuple[Record, Mark, int]] = deque(maxlen=rows_max)
+        offset, count, deleted = wanted.start, 0, 0
+        while offset < wanted.stop:
+            fetched = yield from self._cluster.run(fetch_marked(place.key, offset, _FETCH_BYTES))
             following = offset
             for batch, mark in marked(fetched):
+                if batch.base_offset >= wanted.stop:
+                    following = wanted.stop
+                    break
                 following = batch.next_offset
                 if batch.is_control:
                     continue
-                client = None
-                if self._observer is not None:
-                    client = self._observer.source(*key, batch.base_offset)
-                pace = RecordPace()
-                for record in (yield from self._cluster.run(open_batch(batch))):
-                    if pace.is_over(record):
-                        yield
-                    if start <= record.offset < end:
-                        row = yield from self._row(key, record)
-                        if row is not None:
-                            rows.append(row | mark | ({} if client is None else {"client": client}))
+                cursor = yield from self._cluster.run(open_cursor(batch))
+                while decoded := cursor.take(SHORT_STEP.records, SHORT_STEP.size_bytes):
+                    records = [record for record in decoded if record.offset in wanted]
+                    indexes = yield from self._selection.matching_indexes(place.key, records)
+                    matches.extend((records[index], mark, batch.base_offset) for index in indexes)
+                    count += len(indexes)
+                    yield
             if following <= offset:
-                break
+                starts = yield from self._cluster.offsets([place.key], EARLIEST)
+                following = min(starts[place.key].offset, wanted.stop) if starts else offset
+                if following <= offset:
+                    break
+                deleted += following - offset
             offset = following
-        return rows
+        if place.topic_id not in self._cluster.image.topics.by_id:  # the fetches may have read its successor
+            return []
+        self._positions[place] = min(offset, wanted.stop)
+        self._skipped[place.topic] += wanted.start - new.start + count - len(matches)
+        if deleted:
+            self._gaps.append(Gap(place.topic, f"{counted(deleted, 'record')} deleted before being read"))
+        return (yield from self._rows(place, matches))
 
-    def _row(self, key: TopicPartition, record: Any) -> Work[Json | None]:
-        if not (yield from self._selection.matching_indexes(key, [record])):
-            return None
-        return (yield from ShownRecord(*key, record, self._selection.decoders).row())
+    def _rows(self, place: Place, matches: Collection[tuple[Record, Mark, int]]) -> Work[list[Json]]:
+        rows, pace = [], RecordPace()
+        for record, mark, base_offset in matches:
+            if pace.is_over(record):
+                yield
+            row = yield from ShownRecord(*place.key, record, self._selection.decoders).row()
+            client = None if self._observer is None else self._observer.source(*place.key, base_offset)
+            rows.append(row | mark | {"topic_id": uuid_text(place.topic_id)} | ({"client": client} if client else {}))
+        return rows

@@ -133,6 +133,6 @@ NOT_READING = {
     "only tells whether the brokers are ready": ["ready", "cub", "ub"],
     "needs no cluster": ["format", "log", "kproto", "completion", "version", "kafka-storage"],
     "carries the events of another route": ["/api/polls", "/api/polls/next", "/api/polls/end"],
-    "shows events as they happen, and has no result": ["/api/activity"],
+    "shows events as they happen, and has no result": ["/api/activity", "/api/activity/groups"],
 }  # fmt: skip
 """A command also stands for its subcommands."""

@@ -10,7 +10,7 @@ import pytest
 from klamm.cli import main
 from klamm.cli.kafka_tools import TOOLS
 from klamm.console import api
-from tests.cli.completeness.readings import NOT_READING, READINGS
+from tests.cli.completeness.readings import NOT_READING, READINGS, ROUTES
 from tests.cli.completeness.troubles import (
     CRASH,
     FALSE_WARNING,
@@ -90,6 +90,12 @@ def test_the_judge_accepts_only_a_timely_complaint_about_the_failure(result, exp
     assert verdict(READINGS[0], Result("a\nb", ""), result, Trouble("stop", 3, "orders").cause) == expected
 
 
+@pytest.mark.parametrize("output", ["a", "a\nb"])
+def test_the_judge_accepts_no_mere_warning_from_the_console(output):
+    result = Result(output, "orders-1 has no leader")
+    assert verdict(ROUTES[0], Result("a\nb", ""), result, Trouble("stop", 3, "orders").cause) == ONLY_WARNS
+
+
 def check_that_each_gap_is_named_once_and_only_where_it_matters(shop):
     """Check some exact warnings after broker 3 has taken partitions of orders offline."""
     assert shop.command("groups describe workers", "admin").complaint == (
@@ -98,6 +104,9 @@ def check_that_each_gap_is_named_once_and_only_where_it_matters(shop):
         "klamm: the result is incomplete. To go on anyway: --allow incomplete\nstatus 1"
     )
     assert "status" not in shop.command("groups describe workers --allow incomplete", "admin").complaint
+    refused, allowed = (shop.route(f"/api/records?topic=orders{allow}", "admin") for allow in ("", "&allow=incomplete"))
+    assert refused.complaint.endswith("status 503") and "status" not in allowed.complaint
+    assert json.loads(refused.output)["records"] == json.loads(allowed.output)["records"] != []
     describe = "kafka-configs --describe --entity-type brokers --entity-name"
     assert shop.command(f"{describe} 77", "admin").complaint == ""
     assert shop.command(f"{describe} 3", "admin").complaint == "klamm: broker 3 is down, and left out"

@@ -108,22 +108,22 @@ class Result(NamedTuple):
 def verdict(reading, expected, result, cause):
     """Compare a result with the healthy cluster's. Only a failure whose text matches `cause` excuses a difference.
 
-    A warning is enough for Kafka's tools, which keep Kafka's statuses, for the console, whose pages show it, and for a
-    user who may not check whether anything is missing.
+    A warning is enough for Kafka's tools, which keep Kafka's statuses, and for a user who may not check whether
+    anything is missing. A route must fail whenever it names a gap.
     """
     if _CRASH.search(result.complaint):
         return CRASH
     if result.silent_s > TIMEOUT_S * 1.25 or (result.silent_s >= TIMEOUT_S and not result.complaint):
         return LATE  # the margin is for the last pause
-    if result.timeouts > (2 if '"error"' in result.complaint else 1):
+    if result.timeouts > (2 if '"error"' in result.complaint and '"incomplete"' not in result.complaint else 1):
         return LATE  # before a route fails, it retries once, because another broker may have taken over
     known_lines = expected.complaint.splitlines()
     news = "\n".join(line for line in result.complaint.splitlines() if line not in known_lines)
     is_different = reading.stable_lines(result.output) != reading.stable_lines(expected.output)
     if re.search(cause, news):
-        may_only_warn = reading.is_route or reading.line.startswith("kafka-") or MAY_NOT_CHECK.search(news)
+        may_only_warn = reading.line.startswith("kafka-") or MAY_NOT_CHECK.search(news)
         has_failed = re.search(r"(?m)^status \d+$", result.complaint)
-        return SAYS_SO if has_failed or may_only_warn or not is_different else ONLY_WARNS
+        return SAYS_SO if has_failed or may_only_warn or not (is_different or reading.is_route) else ONLY_WARNS
     if is_different:
         return SILENT
     if not news:
@@ -270,10 +270,12 @@ class Shop:
                 body = next(line for line in response if line.startswith(b"data:")).decode()
             else:
                 body = response.read().decode()
-        complaints = re.findall(r'"(?:warnings": ?\[|error": ?|problem": ?)"[^"]*', body)
+        complaints = re.findall(r'"(?:warnings": ?\[|incomplete": ?\[|error": ?|problem": ?)"[^"]*', body)
         complaints += response.headers.get_all("Warning", [])
         if response.status != 200:
             complaints = [*(complaints or [body]), f"status {response.status}"]
+        elif path.startswith("/api/live") and '"error":' in body:  # an event has no other way to fail
+            complaints.append("status 503")
         return Result(body, "\n".join(complaints), timeouts=len(unanswered))
 
 
