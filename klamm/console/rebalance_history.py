@@ -8,7 +8,7 @@ stable when every member has reached its target for the latest epoch.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
@@ -23,7 +23,7 @@ Owners = dict[str, set[tuple[str, int]]]
 """The partitions by member id. A streams group has subtopologies in place of topics."""
 
 CLASSIC: Final = "classic"
-RUNNING, STABLE, EMPTY = "running", "stable", "empty"
+RUNNING, STABLE, EMPTY, INTERRUPTED = "running", "stable", "empty", "interrupted"
 _MEMBERSHIP: Final = ("join", "rejoin", "leave", "remove")
 _MOVES: Final = ("revoke", "wait", "reach")
 _VERBS: Final = {
@@ -70,40 +70,61 @@ def member_names(client_ids: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def rebalances_of(changes: Sequence[Change]) -> list[Json]:
-    """Return the rebalances of one group, oldest first. `before` and `after` are None if the owners are unknown."""
-    clients: dict[str, str] = {}
-    for change in changes:
-        for each in (change, *change.holders):
-            if each.member_id and not clients.get(each.member_id):
-                clients[each.member_id] = each.client_id
-    names, found = member_names(clients), _split(changes)
-    return [_described(each, previous, names) for previous, each in zip([None, *found], found, strict=False)]
+def rebalances_of(changes: Sequence[Change]) -> Iterator[Json]:
+    """Yield the rebalances of one group, oldest first. `before` and `after` are None if the owners are unknown."""
+    clients = {each.member_id: each.client_id for each in changes if each.member_id}
+    clients |= {each.member_id: each.client_id for each in changes if each.member_id and each.client_id}
+    clients |= {holder.member_id: holder.client_id for each in changes for holder in each.holders}
+    names, previous = member_names(clients), None
+    for rebalance in _split(changes):
+        yield _described(rebalance, previous, names)
+        previous = rebalance
 
 
-def _split(changes: Iterable[Change]) -> list[_Rebalance]:
-    found: list[_Rebalance] = []
+def _split(changes: Iterable[Change]) -> Iterator[_Rebalance]:
+    current: _Rebalance | None = None
+    last: _Rebalance | None = None  # the latest finished one, unless events are missing since then
     pending: list[Change] = []  # joins and departures that may be about to cause a rebalance
     for change in changes:
-        last = found[-1] if found else None
-        current = last if last is not None and last.outcome == RUNNING else None
         if change.kind in _MEMBERSHIP:
             pending.append(change)
-            if current is not None:
-                current.steps.append(change)
-                if change.kind != "rejoin":  # all members of a classic group rejoin during its rebalance
-                    current.causes.append(change)
             continue
-        recent, pending = [each for each in pending if change.time_ms - each.time_ms <= _CAUSE_MS], []
-        is_unannounced = change.kind in _MOVES and (last is None or change.epoch > last.epoch)
-        if current is None and (change.kind == "rebalance" or is_unannounced):
+        recent = [each for each in pending if change.time_ms - each.time_ms <= _CAUSE_MS]
+        # An epoch that goes back belongs to a new group with the same id.
+        if change.kind == "loaded" or (current and change.kind == "rebalance" and change.epoch < current.epoch):
+            if current is not None:
+                current.outcome = INTERRUPTED
+                yield current
+            current = last = None
+        if current is not None:
+            _add_members(current, pending)
+            if change.kind == "rebalance" and not recent:
+                current.causes.append(change)
+        elif change.kind == "rebalance" or (change.kind in _MOVES and _is_new(change, last, recent)):
             current = _begin(change, last, recent)
-            found.append(current)
-        elif current is not None and change.kind == "rebalance" and not recent:
-            current.causes.append(change)
+        pending = []
         if current is not None:
             _advance(current, change)
-    return found
+            if current.outcome != RUNNING:
+                yield current
+                current, last = None, current
+    if current is not None:
+        _add_members(current, pending)
+        yield current
+
+
+def _is_new(move: Change, last: _Rebalance | None, recent: list[Change]) -> bool:
+    """Return whether a member's move shows a rebalance whose beginning is missing, such as a dropped one.
+
+    A static member that returns moves too, but only to the epoch that the group has.
+    """
+    return move.epoch > last.epoch if last is not None else move.instance_id is None or not recent
+
+
+def _add_members(rebalance: _Rebalance, changes: list[Change]) -> None:
+    rebalance.steps += changes
+    # All members of a classic group rejoin during its rebalance, so that is no cause.
+    rebalance.causes += [each for each in changes if each.kind != "rejoin"]
 
 
 def _begin(change: Change, last: _Rebalance | None, causes: list[Change]) -> _Rebalance:
@@ -188,7 +209,7 @@ def _described(rebalance: _Rebalance, previous: _Rebalance | None, names: Mappin
         "epoch": rebalance.epoch,
         "causes": list(dict.fromkeys(map(cause, rebalance.causes))),
         "outcome": rebalance.outcome,
-        "duration_ms": None if rebalance.outcome == RUNNING else steps[-1]["after_ms"],
+        "duration_ms": steps[-1]["after_ms"] if rebalance.outcome in (STABLE, EMPTY) else None,
         "before": listed(rebalance.before),
         "after": listed(rebalance.after),
         "steps": steps,

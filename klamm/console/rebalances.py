@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 from klamm.console.errors import with_gaps
 from klamm.console.peers import left_out
-from klamm.console.rebalance_history import RUNNING, rebalances_of, sentence
+from klamm.console.rebalance_history import INTERRUPTED, RUNNING, rebalances_of, sentence
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
@@ -63,14 +63,14 @@ class Rebalances:
                 continue
             number, found = self._computed.get(group_id, (0, []))
             if number != changes[-1].number:
-                found = [
-                    row | {"id": f"{node_id}-{row['number']}", "group": group_id} for row in rebalances_of([*changes])
-                ]
-                self._computed[group_id] = changes[-1].number, found
-                yield
+                number, found = changes[-1].number, []
+                for row in rebalances_of([*changes]):
+                    found.append(row | {"id": f"{node_id}-{row['number']}", "group": group_id})
+                    yield
+                self._computed[group_id] = number, found
             rows += found
             if found and found[-1]["outcome"] == RUNNING and not self._coordinates(group_id):
-                rows[-1] = found[-1] | {"outcome": "interrupted"}
+                rows[-1] = found[-1] | {"outcome": INTERRUPTED}
         return rows
 
     def _coordinates(self, group_id: str) -> bool:

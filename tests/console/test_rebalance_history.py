@@ -15,7 +15,7 @@ from tests.coordinators.streams.streams_harness import StreamsHarness
 
 def recording(harness):
     harness.coordinator.keep_history(lambda topic_id: "t")
-    return lambda: rebalances_of(list(harness.coordinator.events.history.groups["g"]))
+    return lambda: list(rebalances_of(list(harness.coordinator.events.history.groups["g"])))
 
 
 def owners(rows):
@@ -77,6 +77,26 @@ async def test_joins_new_partitions_and_departures(group_type, departure):
 
     first.leave()
     assert (history()[-1]["outcome"], history()[-1]["after"]) == ("empty", [])
+
+
+@pytest.mark.parametrize("group_type", TYPES)
+async def test_a_rebalance_that_another_coordinator_continues(group_type):
+    harness_class, new_member = TYPES[group_type]
+    harness = harness_class(t=4)
+    history = recording(harness)
+    members = []
+    for name in "first", "second":
+        for _ in range(3):
+            harness.advance(1500)
+            beat(members)
+        members.append(new_member(harness, name).join())
+    harness.shard.start_sessions(["g"])  # the last step of loading
+    for _ in range(3):
+        harness.advance(1500)
+        beat(members)
+    *_, left, continued = history()
+    assert (left["outcome"], left["duration_ms"]) == ("interrupted", None)
+    assert (continued["outcome"], continued["before"], len(continued["after"])) == ("stable", None, 2)
 
 
 def assign(harness, partitions_by_member):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 import urllib.request
 from collections.abc import Callable
 from urllib.parse import urljoin
@@ -76,7 +77,7 @@ def test_activity(console: Console) -> None:
     """A record has the client that produced it."""
     console.post("topics", name="active")
     data_class = ProduceRequest.TopicProduceData
-    batch = build_batch([Record(0, 1000, b"k", HTML.encode())])
+    batch = build_batch([Record(0, int(time.time() * 1000), b"k", HTML.encode())])
     data = data_class(name="active", partition_data=[data_class.PartitionProduceData(index=0, records=batch)])
     with WireClient(console.ready["bootstrap_servers"], client_id="billing") as client:
 

@@ -59,6 +59,7 @@ class History(Witness):
         for process in self._started:
             process.kill()
             process.communicate()
+        self._started.clear()
 
     def happen(self):
         """Run each kind of step, in a random order. Each group has a member at the end."""
@@ -116,6 +117,15 @@ class History(Witness):
         self.cluster.node(broker_id, "start" if self._stopped else self._random.choice(["stop", "kill"]))
         self._stopped = None if self._stopped else broker_id
         return broker_id
+
+    def kill_others(self):
+        self.close()
+        for broker_id in {2, 3} - {self._stopped}:
+            self.cluster.nodes[broker_id].kill()
+
+    def start_others(self):
+        for broker_id in 2, 3:
+            self.cluster.nodes[broker_id].start()
 
     def create(self, topic, partition_count=1):
         result_of(self.admin.create_topics([kafka.NewTopic(topic, partition_count, 2)]))

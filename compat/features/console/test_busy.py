@@ -25,7 +25,7 @@ def test_forms_change_only_what_was_asked_and_lists_stay_true(tmp_path):
     assert len(results) == 19
 
 
-@pytest.mark.needs("java")
+@pytest.mark.needs("java", "mvn")
 @pytest.mark.parametrize(
     "seed", [1, *(pytest.param(seed, marks=pytest.mark.soak("further histories")) for seed in range(2, 6))]
 )
@@ -37,4 +37,4 @@ def test_live_views_equal_the_cluster_after_a_random_history(tmp_path, seed):
     ):
         results = drive("history.js", cluster.nodes[1].urls["console"], tmp_path, history)
     assert [result for result in results if "error" in result] == []
-    assert len(results) == 12
+    assert len(results) == 13

@@ -26,7 +26,7 @@ export function ConnectionsPage({ parameters }) {
     ${page?.rebalances.map((each) => html`<${Rebalance} key=${each.group} rebalance=${each} />`)}
     ${page && (page.total
       ? html`<div class="scroll"><table class="connections">
-          <thead><tr><th>Client</th><th>Waiting request</th><th class="number">For</th><th>Waits for</th><th>Software</th><th>Address</th></tr></thead>
+          <thead><tr><th>Client</th><th>Waiting request</th><th class="number">For</th><th>Waits for</th><th class="number">Broker</th><th>Software</th><th>Address</th></tr></thead>
           <tbody>${page.connections.map((each) => html`<${Row} key=${`${each.broker} ${each.id}`} connection=${each} />`)}</tbody>
         </table></div>
         <${Pager} offset=${page.offset} total=${page.total} step=${STEP} />`
@@ -41,8 +41,9 @@ function Row({ connection }) {
     <td>${waiting.length ? lines((request) => request.api) : "none"}</td>
     <td class="number">${waiting.length ? lines((request) => duration(request.ms)) : `idle ${duration(idle)}`}</td>
     <td>${lines((request) => request.what || "–")}</td>
+    <td class="number">${broker}</td>
     <td class="name">${software}</td>
-    <td title=${`Broker ${broker}, listener ${listener}`}>${host}</td>
+    <td title=${`Listener ${listener}`}>${host}</td>
   </tr>`;
 }
 

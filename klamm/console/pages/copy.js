@@ -46,11 +46,12 @@ export function CopyRecords({ parameters, onClose }) {
   const chosen = chosenBy(parameters);
   const id = `copy ${JSON.stringify(chosen)}`;
   const initial = { to: "", partitioner: "auto", keep_timestamps: false, ignore_undecoded: false };
-  const form = useForm(id, initial, async ({ previewed, ...draft }) => {
+  const form = useForm(id, initial, async ({ previewed, ...draft }, allowed) => {
     const body = { ...chosen, ...draft, to: draft.to.trim(), ...rests.get(restId), dry_run: !previewed };
     if (!previewed) return resultOf(ask("/api/records/copy", body));
     const ends = Object.fromEntries(previewed.sources.map((each) => [each.partition, each.end_offset]));
-    const sent = await resultOf(send("/api/records/copy", { ...body, ends, allow: previewed.findings.map((each) => each.kind) }));
+    const allow = [...previewed.findings.map((each) => each.kind), ...allowed];
+    const sent = await resultOf(send("/api/records/copy", { ...body, ends, allow }));
     if (sent.error && sent.remaining_offsets) rests.set(restId, { source_offsets: sent.remaining_offsets, partitioner: sent.partitioner });
     else rests.delete(restId);
     return sent;

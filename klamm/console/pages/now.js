@@ -2,12 +2,12 @@
 
 import { address, api, change, shared, useStream } from "./api.js";
 import { plural, time } from "./format.js";
-import { Check, CopyAs, Empty, Link, offsetOf, Pager, Problem, Search, Time, Warnings } from "./parts.js";
+import { Check, CopyAs, Empty, Link, offsetOf, Pager, Problem, Search, Time, usePointing, Warnings } from "./parts.js";
 import { ROWS_MAX } from "./record_list.js";
 import { Part } from "./records.js";
 import { curl } from "./snippets.js";
 import { Mark, useTransactions } from "./transactions.js";
-import { html, useState } from "./vendor/preact-htm.js";
+import { html, useRef, useState } from "./vendor/preact-htm.js";
 
 const STEP = 100;
 
@@ -79,10 +79,13 @@ export function NowPage({ parameters }) {
       : !problem && !frozen && html`<${Empty}>${isReady ? "Waiting for records, groups and topics …" : "Connecting …"}<//>`}`;
 }
 
-function Rows({ rows, all }) {
+function Rows({ rows: latest, all }) {
+  const [isPointing, pointing] = usePointing();
+  const shown = useRef(latest);
+  const rows = (shown.current = isPointing ? shown.current : latest);
   const deleted = new Set(all.filter((row) => row.type === "topic" && row.text === "deleted").map((row) => row.topic_id));
   const stateOf = useTransactions(rows.filter((row) => !deleted.has(row.topic_id)));
-  return html`<div class="scroll"><table class="now"><tbody>
+  return html`<div class="scroll"><table class="now"><tbody ...${pointing}>
     ${rows.map((row) => html`<${Row} key=${row.number} row=${row} state=${stateOf(row)} isDeleted=${deleted.has(row.topic_id)} />`)}
   </tbody></table></div>`;
 }

@@ -187,6 +187,21 @@ export function Pager({ offset, total, step, hasMore, onChange = (next) => chang
   </p>`;
 }
 
+const POINTING_MS = 2000;
+
+// A live list holds still while the pointer moves over it, so that a click hits the row that it was aimed at.
+// Returns whether that is so, and the handlers for the list's element.
+export function usePointing() {
+  const [isPointing, setPointing] = useState(false);
+  const timer = useRef(0);
+  const onPointerMove = () => {
+    setPointing(true);
+    clearTimeout(timer.current);
+    timer.current = setTimeout(() => setPointing(false), POINTING_MS);
+  };
+  return [isPointing, { onPointerMove, onPointerLeave: () => setPointing(false) }];
+}
+
 export const offsetOf = (parameters) => Math.max(Math.trunc(Number(parameters.offset)) || 0, 0);
 
 // A list that the page has as a whole. `draw` gets the rows of one page.

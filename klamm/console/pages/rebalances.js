@@ -40,7 +40,7 @@ function Rebalance({ rebalance, isNamed }) {
   const span = Math.max(steps.at(-1)?.after_ms, 1);
   return html`<li data-group=${group}>
     <h2><${Time} ms=${start} />
-      ${isNamed && html` <${Link} to=${address("group", { id: group, tab: "rebalances" })}>${group}<//>`}
+      ${isNamed && html` <${Link} to=${address("group", { id: group, tab: "rebalances" })}>${group}<//>:`}
       ${" "}${causes.slice(0, 3).join("; ")}${causes.length > 3 && `; and ${causes.length - 3} more`}</h2>
     <p class="facts">
       <span>${OUTCOMES[outcome] || `took ${duration(took)}`}</span>

@@ -5,7 +5,7 @@ import { Columns, columnsOf, columnsText, Field } from "./columns.js";
 import { CopyRecords } from "./copy.js";
 import { inputTime, number, parseInputTime, plural, zone } from "./format.js";
 import { Act, Outcome, useForm } from "./forms.js";
-import { Check, CopyAs, Empty, Kind, Menu, offsetOf, Pager, Problem, Search, Select, Time, Warnings } from "./parts.js";
+import { Check, CopyAs, Empty, Kind, Menu, offsetOf, Pager, Problem, Search, Select, Time, usePointing, Warnings } from "./parts.js";
 import { FORMATS } from "./produce.js";
 import { Detail } from "./record.js";
 import { idOf, ROWS_MAX, useRecords } from "./record_list.js";
@@ -32,8 +32,9 @@ export function Records({ parameters, cluster }) {
   const offset = offsetOf(parameters);
   const isLive = parameters.live !== "0";
   const wanted = { topic: name, start, partitions, filter, key_decoder, value_decoder };
+  const [isPointing, pointing] = usePointing();
   // New rows would move what the user is looking at.
-  const list = useRecords(wanted, limit, !isLive || (start === "newest" && Boolean(record || offset)));
+  const list = useRecords(wanted, limit, !isLive || (start === "newest" && Boolean(record || offset || isPointing)));
   const { rows, isReading, isComplete } = list;
   const hasMore = isReading ? offset > 0 : !isComplete && Math.max(limit, rows.length) < ROWS_MAX;
   const turn = (next) => {
@@ -69,7 +70,7 @@ export function Records({ parameters, cluster }) {
       </header>
       <${Detail} key=${list.reading} id=${record} parameters=${parameters} />
     </section>`}
-    ${(shown.length > 0 || key_decoder || value_decoder) && html`<${Table} list=${list} rows=${shown} columns=${columns} parameters=${parameters} />`}
+    ${(shown.length > 0 || key_decoder || value_decoder) && html`<${Table} list=${list} rows=${shown} columns=${columns} parameters=${parameters} pointing=${pointing} />`}
     ${!rows.length && isComplete && !list.held.length && !list.behind && !list.problem && !list.incomplete.length &&
     html`<${Empty}>${filter ? "No record matches the filter." : "There are no records here."}<//>`}
     ${rows.length >= ROWS_MAX && offset + STEP >= ROWS_MAX && html`<p class="notice">A list has at most ${number(ROWS_MAX)} records.
@@ -125,15 +126,12 @@ function Summary({ list, isFiltered, isNewest }) {
   </div>`;
 }
 
-function Table({ list, rows, columns, parameters }) {
+function Table({ list, rows, columns, parameters, pointing }) {
   const stateOf = useTransactions(rows);
   const heading = (title, name) => html`<th>${title} <${Select} label=${`Decoder of the ${title.toLowerCase()}`} options=${DECODERS}
     value=${parameters[name] || "auto"} onChange=${(next) => change({ [name]: next === "auto" ? null : next })} /></th>`;
-  // A live row can move away between pressing and releasing the button.
-  const pressed = useRef(null);
-  const idAt = (event) => event.target.closest("tr")?.dataset.record;
   const toggle = (event) => {
-    const id = event.detail ? pressed.current : idAt(event);
+    const id = event.target.closest("tr")?.dataset.record;
     if (id && !String(getSelection())) change({ record: id === parameters.record ? null : id });
   };
   const gap = (row) => html`<tr key=${row} class="gap"><td colspan=${5 + columns.length}>${row.gap}.
@@ -147,7 +145,7 @@ function Table({ list, rows, columns, parameters }) {
       ${columns.map((name) => html`<th class="field" title=${name}>${name.replace(/^value\./, "")}</th>`)}
       ${heading("Value", "value_decoder")}
     </tr></thead>
-    <tbody onPointerDown=${(event) => (pressed.current = idAt(event))} onClick=${toggle}>${rows.map((row) => (row.gap ? gap(row) : html`<${Row}
+    <tbody ...${pointing} onClick=${toggle}>${rows.map((row) => (row.gap ? gap(row) : html`<${Row}
       key=${`${list.reading} ${idOf(row)}`} row=${row} state=${stateOf(row)} columns=${columns} openIn=${parameters.record === idOf(row) ? parameters : null} />`))}</tbody>
   </table></div>`;
 }

@@ -47,8 +47,10 @@ def follow(cluster: Cluster, stream: EventStream, scan: RecordScan) -> Work[None
         topic = cluster.image.topics.by_id.get(scan.topic_id)
         if topic is None or any((query.topic, index) not in news.unread for index in left_out):
             return stream.send("outdated", {})
-        if news.rows or news.gaps:
-            stream.send("new", {"rows": news.rows, "gaps": [gap.text for gap in news.gaps]})
+        rows = [row for row in news.rows if row["offset"] >= (query.offset or 0)]
+        rows = rows if query.time_ms is None else [row for row in rows if row["timestamp"] >= query.time_ms]
+        if rows or news.gaps:
+            stream.send("new", {"rows": rows, "gaps": [gap.text for gap in news.gaps]})
         if news.warnings:
             stream.send("warnings", news.warnings)
         send_change("status", status_of(news))

@@ -156,16 +156,19 @@ class Tail:
     def _ends(self) -> Work[dict[Place, int | None]]:
         """Return the end offset of each followed partition, or None if it cannot be read."""
         topics, own = self._cluster.image.topics.by_name, dict[Place, int]()
-        names = [name for name in topics if self._internal or not is_internal(name)] if self._topic is None else None
+        if self._topic is None:
+            names = {name for name in topics if self._internal or not is_internal(name)}
+        else:
+            names = {self._topic} & topics.keys()
         places = (
             Place(name, topics[name].topic_id, index)
-            for name in ([self._topic] if names is None else names)
-            if name in topics
+            for name in names
             for index in topics[name].partitions
             if self._partitions is None or index in self._partitions
         )
         for replicas in in_parts(list(self._cluster.broker.replicas), _PER_STEP):
-            own.update({Place(each.topic, each.topic_id, each.index): each.log.high_watermark for each in replicas})
+            wanted = [each for each in replicas if each.topic in names]
+            own.update({Place(each.topic, each.topic_id, each.index): each.log.high_watermark for each in wanted})
             yield
         ends: dict[Place, int | None] = {}
         for part in in_parts(places, _PER_STEP):

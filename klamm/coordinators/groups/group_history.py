@@ -5,6 +5,7 @@ Besides the kinds of `GroupEvent`, a history has these:
 | kind | meaning |
 | --- | --- |
 | `rejoin` | A known member of a classic group has sent JoinGroup. |
+| `loaded` | The group has been with another coordinator, so events are missing before this one. |
 | `empty` | A rebalance has ended without members. |
 | `revoke` | A member of a consumer, share or streams group must give up partitions. |
 | `wait` | Such a member waits for partitions that others still own. |
@@ -69,20 +70,40 @@ class GroupHistory:
         if leaving_count and leaving_count == len(group.members):
             self.add(group.group_id, "empty", "no members are left")
 
-    def moved(self, group: EpochGroup[Any], member: Any, kind: str, assigned: Mapping[str, Collection[int]]) -> None:
-        """Record a member's new state, which the group does not have yet."""
-        instance_id = getattr(member, "instance_id", None)
-        is_known = member.member_id in group.members or (instance_id and group.static_member(instance_id))  # type: ignore[attr-defined]
+    def moved(self, group: Any, member: Any) -> None:
+        """Record the new state of a member of a consumer, share or streams group, which may not have it yet."""
+        kind, instance_id, is_known = "reach", None, member.member_id in group.members
+        if group.type_name != "share":  # a share group's members neither wait for each other nor are static
+            kind = "revoke" if any(member.revoking) else "reach" if member.is_reconciled_to(member.epoch) else "wait"
+            instance_id = member.instance_id
+            is_known = is_known or group.static_member(instance_id) is not None
+        assigned = member.assigned.by_label() if group.type_name == "streams" else self._named(member.assigned)
         holder, size = Holder(member.member_id, member.client_id, assigned), len(group.members) + (not is_known)
         self.add(group.group_id, kind, "", *holder[:2], member.epoch, (holder,), group.type_name, size, instance_id)
 
-    def named(self, assigned: Mapping[bytes, Collection[int]]) -> dict[str, Collection[int]]:
+    def loaded(self, group_id: str, group: EpochGroup[Any] | None) -> None:
+        """Record that this broker coordinates a group from now on, and how far its rebalance has come.
+
+        `group` is None for a classic group, which is never loaded in the middle of a rebalance.
+        """
+        if group_id in self.groups:
+            self.add(group_id, "loaded")
+        if group is None:
+            return
+        current = [member for member in group.members.values() if member.epoch == group.epoch]
+        if len(current) < len(group.members) or group.state_name == "Reconciling":
+            text = "continued from the group's previous coordinator"
+            self.add(group_id, "rebalance", text, "", "", group.epoch, (), group.type_name)
+            for member in current:
+                self.moved(group, member)
+
+    def _named(self, assigned: Mapping[bytes, Collection[int]]) -> dict[str, Collection[int]]:
         return {name: indexes for key, indexes in assigned.items() if (name := self._topic_name(key)) is not None}
 
     def add(self, group_id: str, *fields: Any) -> None:
         """Record an event with the fields of `Change` from `kind` on."""
         self.last += 1
-        changes = self.groups[group_id] = self.groups.pop(group_id, None) or deque()
+        changes = self.groups[group_id] = self.groups.pop(group_id) if group_id in self.groups else deque()
         changes.append(Change(self.last, self._clock.time_ms(), *fields))
         self._count += 1
         if len(changes) > OF_GROUP_MAX:

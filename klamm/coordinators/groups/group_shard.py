@@ -261,6 +261,8 @@ class GroupShard:
         for group_id in group_ids:
             if (newer := self.epoch_group(group_id)) is not None:
                 self._commands(newer.type_name).start_sessions(changes, newer)
+            if self.events.history is not None:
+                self.events.history.loaded(group_id, newer)
             group = classic_group(self.groups, group_id)
             if group is None:
                 continue

@@ -283,8 +283,7 @@ def advance(
                 in_history=None,
             )
         if (history := parts.removal.events.history) is not None:
-            kind = "revoke" if moved.revoking else "reach" if moved.is_reconciled_to(moved.epoch) else "wait"
-            history.moved(group, moved, kind, history.named(moved.assigned))
+            history.moved(group, moved)
         if moved.classic is None:
             parts.removal.set_rebalance_deadline(changes, group.group_id, moved)
     return moved

@@ -234,7 +234,7 @@ class ShareHeartbeat:
         if placed != member:
             changes.records.append(records.current_record(group.group_id, placed))
             if (history := self._events.history) is not None:
-                history.moved(group, placed, "reach", history.named(assigned))
+                history.moved(group, placed)
         return placed
 
     def _targets(self, group: ShareGroup, member: ShareMember) -> dict[str, Assignment]:

@@ -295,8 +295,7 @@ class StreamsHeartbeat:
             changes.records.append(records.current_record(group.group_id, moved))
             self.sessions.set_rebalance_deadline(changes, group.group_id, moved)
             if self._events.history is not None:
-                kind = "revoke" if any(moved.revoking) else "reach" if moved.is_reconciled_to(moved.epoch) else "wait"
-                self._events.history.moved(group, moved, kind, moved.assigned.by_label())
+                self._events.history.moved(group, moved)
         return moved
 
 
