@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl
 from klamm.console import acls, brokers, changes, groups
 from klamm.console.activity import Activity
 from klamm.console.assets import page_response
-from klamm.console.cluster import Cluster
+from klamm.console.cluster import CLIENT_ID, WATCHING_CLIENT_ID, Cluster
 from klamm.console.connections import Connections
 from klamm.console.errors import ConsoleError, for_page, require_complete, with_gaps
 from klamm.console.event_stream import EventStream, Writer, streamed
@@ -65,18 +65,22 @@ class ConsoleApi:
     ) -> None:
         self._registry, self._observations = registry, observations
         self._steps = Scope(broker.runtime.steps)
-        self.cluster = cluster = Cluster(broker)
+        self.cluster = cluster = Cluster(broker, WATCHING_CLIENT_ID)
+        self._acting = Cluster(broker, CLIENT_ID)
         self._schemas = Schemas(registry, broker.runtime)
         self._polls = Polls(broker.clock, broker.entropy)
         self._observer = RequestObserver(broker)
         self._topics = topics = Topics(cluster)
         connections = Connections(broker, self._observer, peers)
-        self._records = Records(cluster, self._schemas)
+        self._records = Records(self._acting, cluster, self._schemas)
         producing = Producing(self._schemas)
         rebalances = Rebalances(broker, peers)
         self.activity = Activity(cluster, self._schemas, self._observer, rebalances, peers)
 
         def for_user(function: Callable[[Cluster, Parameters], Work[Any]]) -> Operation:
+            return partial(_for_user, self._acting, function)
+
+        def watching(function: Callable[[Cluster, Parameters], Work[Any]]) -> Operation:
             return partial(_for_user, cluster, function)
 
         self._reads: dict[str, Operation] = {
@@ -87,16 +91,16 @@ class ConsoleApi:
             "/api/topic/schemas": partial(self._reading_schemas, producing.schemas),
             "/api/records": self._records.page,
             "/api/record": self._records.one,
-            "/api/groups": for_user(groups.page),
-            "/api/group": for_user(groups.describe),
+            "/api/groups": watching(groups.page),
+            "/api/group": watching(groups.describe),
             "/api/rebalances": rebalances.page,
             "/api/activity/groups": rebalances.events,
             "/api/connections": connections.page,
             "/api/observations": observations.page,
-            "/api/transactions": for_user(transactions.outcomes),
-            "/api/brokers": for_user(brokers.page),
-            "/api/broker/settings": for_user(brokers.settings),
-            "/api/acls": for_user(acls.page),
+            "/api/transactions": watching(transactions.outcomes),
+            "/api/brokers": watching(brokers.page),
+            "/api/broker/settings": watching(brokers.settings),
+            "/api/acls": watching(acls.page),
         }
         self._changes: dict[str, Operation] = {
             "/api/records": for_user(producing.produce),
@@ -131,6 +135,7 @@ class ConsoleApi:
         self._polls.close()
         self._observations.close()
         self.cluster.close()
+        self._acting.close()
 
     def __call__(self, request: Request) -> Response | Reply[Response]:
         path = request.path

@@ -10,6 +10,7 @@ from klamm.client.configs import BROKER as BROKER_RESOURCE
 from klamm.client.configs import DEFAULT_SOURCE, SOURCES, describe_configs
 from klamm.client.topics import log_sizes
 from klamm.console.errors import ConsoleError, for_page, with_gaps
+from klamm.console.overview import active_controller
 from klamm.kproto.errors import KafkaError
 from klamm.proxy.secrets import redact_data
 from klamm.runtime.steps import in_parts
@@ -31,7 +32,7 @@ _COUNTS: Final = ("leaders", "replicas", "out_of_sync")
 
 def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     """List all nodes. A broker is only up if it responds, because without a quorum nothing fences it."""
-    image, controller_id = cluster.image, cluster.broker.metadata.controller_id
+    image, controller_id = cluster.image, active_controller(cluster)
     cluster = cluster.retrying_for(0)
     quorum, problem = None, "there is no active controller"
     if controller_id >= 0:
@@ -48,7 +49,7 @@ def page(cluster: Cluster, parameters: Parameters) -> Work[Json]:
             row |= {name: counts[name, node_id] for name in _COUNTS}
         if BROKER in row["roles"] and row["state"] != "down":
             try:
-                row["size"] = sum((yield from cluster.run(log_sizes(node_id))).values())
+                row["size"] = sum((yield from cluster.run(log_sizes(node_id, is_strict=True))).values())
             except KafkaError as error:
                 row["state"] = "unreachable"
                 gaps.append(f"the size of broker {node_id} cannot be read ({error})")

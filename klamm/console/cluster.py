@@ -20,12 +20,14 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
 
 CLIENT_ID: Final = "klamm-console"
+WATCHING_CLIENT_ID: Final = "klamm-node-console"
+"""A node's client id, so that an open page neither uses up the hits of fault rules nor appears in reports."""
 _TIMEOUT_MS: Final = 10_000
 
 
 class Cluster(ClusterClient):
-    def __init__(self, broker: Broker) -> None:
-        super().__init__(broker, CLIENT_ID, _TIMEOUT_MS)
+    def __init__(self, broker: Broker, client_id: str) -> None:
+        super().__init__(broker, client_id, _TIMEOUT_MS)
         self._timeouts: dict[tuple[int, type], str] | None = None
         """The error message of each broker and request type that has timed out, if this client is `waiting_once`."""
 

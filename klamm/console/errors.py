@@ -13,6 +13,7 @@ from klamm.kproto.errors import KafkaError
 from klamm.kproto.record_encoding import CorruptBatch
 
 _STATUSES = {errors.TOPIC_AUTHORIZATION_FAILED: 403, errors.INVALID_REQUEST: 400, errors.LEADER_NOT_AVAILABLE: 503}
+_UNREACHED = (errors.NETWORK_EXCEPTION, errors.REQUEST_TIMED_OUT, errors.COORDINATOR_NOT_AVAILABLE)
 
 
 class ConsoleError(Exception):
@@ -60,4 +61,7 @@ def for_page(error: ConsoleError | KafkaError) -> ConsoleError:
     if error.code in HAS_MEMBERS:
         return ConsoleError(409, "the group has members: stop them first")
     info = errors.info(error.code)
+    if error.code in _UNREACHED:
+        advice = "The page Brokers shows which one. If you have asked for a change, it may still take effect"
+        return ConsoleError(503, f"a broker is not available ({error.message or info.message}; {info.name}). {advice}")
     return ConsoleError(_STATUSES.get(error.code, 409), f"{error.message or info.message} ({info.name})")

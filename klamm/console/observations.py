@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.console.cluster import WATCHING_CLIENT_ID
 from klamm.console.errors import with_gaps
 from klamm.console.peers import left_out
 from klamm.observations.extraction import BrokerLog, extract
@@ -20,8 +21,6 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
 
-_CLIENT_ID: Final = "klamm-node-console"
-"""A node's client id, so that a page that is merely open does not use up the hits of fault rules."""
 _TIMEOUT_MS: Final = 10_000
 _KEPT_FACTOR: Final = 10
 """A result is reused for this many times as long as it took, which limits the load on a busy broker."""
@@ -38,7 +37,7 @@ class Observations:
 
     def __init__(self, broker: Broker, peers: Peers, own_writes: OwnWrites, started_s: float) -> None:
         self._broker, self._peers, self._own_writes, self._started_s = broker, peers, own_writes, started_s
-        self._client = ClusterClient(broker, _CLIENT_ID, _TIMEOUT_MS)
+        self._client = ClusterClient(broker, WATCHING_CLIENT_ID, _TIMEOUT_MS)
         self._kept: dict[object, _Kept] = {}
         """The result for each user and host. A result can show a record's key, so ACLs apply to it."""
 

@@ -153,7 +153,7 @@ class Topics:
             yield
         for broker_id in {led[key] for key in ends}:
             try:
-                sizes = yield from self._cluster.run(log_sizes(broker_id))
+                sizes = yield from self._cluster.run(log_sizes(broker_id, is_strict=True))
             except KafkaError:  # the broker has just failed
                 unread.update(key for key, leader in led.items() if leader == broker_id)
                 continue
@@ -167,13 +167,12 @@ class Topics:
 
     def _rate(self, name: str, state: TopicState) -> float | None:
         """Return a topic's records per second, or None until two snapshots have read all of the same topic."""
-        first, last = self._snapshots[0], self._snapshots[-1]
-        before, topic = first.image.by_name.get(name), last.image.by_name.get(name)
-        if first is last or before is None or topic is None or before.topic_id != topic.topic_id:
+        last = self._snapshots[-1]
+        if (topic := last.image.by_name.get(name)) is None:
             return None
-        if (unread := first.unread or last.unread) and any(
-            (name, index) in unread or (name, index) in last.unread for index in topic.partitions
-        ):
+        first = next(each for each in self._snapshots if topic.topic_id in each.image.by_id)
+        unread = [each.unread for each in (first, last) if each.unread]
+        if first is last or any((name, index) in each for each in unread for index in topic.partitions):
             return None
         return max(state.end - first.topics.get(name, NOTHING).end, 0) * 1000 / (last.time_ms - first.time_ms)
 

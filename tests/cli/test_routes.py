@@ -183,8 +183,10 @@ def test_the_console_sends_the_rest_of_a_copy(cluster):
     cluster.create_topic("resent", 2)
     klamm("produce", "letters", "-K", ":", stdin="".join(f"{number}:{number}\n" for number in range(20)))
     cluster.fault("error", api="Produce", topic="resent", partition=0, error="INVALID_RECORD")
-    stopped = console.post("records/copy", topic="letters", to="resent", dry_run=False)
-    assert 0 < stopped["records"] < 20
+    body = json.dumps({"topic": "letters", "to": "resent", "dry_run": False}).encode()
+    response = console.ask("/api/records/copy", body, Content_Type="application/json")
+    stopped = response.json
+    assert response.status == 503 and 0 < stopped["records"] < 20
     rest = stopped["remaining_offsets"]
     console.post("records/copy", topic="letters", to="resent", dry_run=False, source_offsets=rest)
     assert sorted(map(int, values_in(cluster, "resent"))) == list(range(20))

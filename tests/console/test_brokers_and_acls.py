@@ -99,7 +99,7 @@ def test_a_broker_and_the_sources_of_its_settings() -> None:
             assert node.node.bootstrap_servers in row["listeners"].values()
 
             broker = node.node.broker
-            change = Cluster(broker).run(alter_configs(BROKER, "", [("message.max.bytes", "2000")]))
+            change = Cluster(broker, "klamm-console").run(alter_configs(BROKER, "", [("message.max.bytes", "2000")]))
             if isinstance(changing := broker.runtime.steps.begin(change), Reply):
                 await changing.future()
             await node.create("after-the-change")

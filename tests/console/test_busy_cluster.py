@@ -62,6 +62,18 @@ def test_a_followed_list_learns_of_a_flood_of_deleted_records_and_of_a_recreatio
     stream.until("event: outdated")
 
 
+def test_an_open_page_leaves_a_test_s_fault_rules_alone(cluster, console):
+    cluster.produce("watched", "first")
+    fault = cluster.fault("error", api="Fetch", topic="watched", error="KAFKA_STORAGE_ERROR")
+    stream = Stream(console, "/api/records/stream?topic=watched&follow=1")
+    stream.until("event: done")
+    cluster.produce("watched", "second")
+    stream.until("second")
+    assert fault.hits == 0
+    console.ask("/api/records?topic=watched")
+    assert fault.hits == 1
+
+
 def test_a_recreated_topic_has_figures_of_its_own(cluster, console):
     for timestamp in 1_700_000_000_000, 1_700_000_000_001:
         console.post("topics", name="figures")

@@ -38,7 +38,7 @@ def time_out():
     send, conditions, failed = ClusterClient._send, [], []
 
     def send_or_fail(client, destination, request, newest):
-        if client._client_id == "klamm-console" and any(condition(request) for condition in conditions):
+        if client._client_id.endswith("-console") and any(condition(request) for condition in conditions):
             failed.append(request)
             raise KafkaError(errors.REQUEST_TIMED_OUT, "no response in time")
         return (yield from send(client, destination, request, newest))

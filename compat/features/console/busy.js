@@ -268,6 +268,16 @@ const checks = {
     await see(page, "a needle");
     await see(page, "1 record matches");
   },
+  async "a deleted subject and a missing version are named"(page) {
+    await witness("register", "linked-value", record("Linked"));
+    await page.goto(`${root}schema?subject=linked-value&version=7`);
+    await see(page, "There is no version 7");
+    const { id } = await (await fetch(new URL("/api/registry/subjects/linked-value/versions/1", root))).json();
+    await fetch(new URL("/api/registry/subjects/linked-value", root), { method: "DELETE", headers: { "Content-Type": "application/json" } });
+    await see(page, "There is no subject linked-value");
+    await page.goto(`${root}schemas?schema=${id}`);
+    await see(page, "been deleted");
+  },
   // This check is the last one, because it leaves its page offline.
   async "a lost connection and an invalid export are explained"(page) {
     await page.goto(`${root}topic?name=busy&filter=${encodeURIComponent("value.id <> 1")}`);

@@ -5,13 +5,17 @@ import random
 import re
 import subprocess
 import sys
+from collections.abc import Callable, Collection
 from itertools import count
+from typing import Any
 
 from confluent_kafka import TopicPartition
 from confluent_kafka import admin as kafka
 
+from compat.clients.java.tools import Tools
 from compat.features.console.witness import TIMEOUT_S, Witness, result_of
 from compat.harness.waiting import wait_until
+from klamm.testing import Cluster
 
 CONFIG = {
     "group.min.session.timeout.ms": 3000,
@@ -20,8 +24,8 @@ CONFIG = {
     "offsets.topic.num.partitions": 6,
     "auto.create.topics.enable": False,
 }
-_CLASSIC = {"session.timeout.ms": 3000, "heartbeat.interval.ms": 500, "auto.offset.reset": "earliest"}
-GROUPS = {
+_CLASSIC: dict[str, Any] = {"session.timeout.ms": 3000, "heartbeat.interval.ms": 500, "auto.offset.reset": "earliest"}
+GROUPS: dict[str, dict[str, Any]] = {
     "classic": _CLASSIC | {"auto.commit.interval.ms": 300},
     "cooperative": _CLASSIC | {"partition.assignment.strategy": "cooperative-sticky"},
     "consumer": {"group.protocol": "consumer"},
@@ -41,29 +45,31 @@ consumer.close()
 """
 
 
-def _text(indexes):
+def _text(indexes: Collection[int | str]) -> str:
     return f"orders {', '.join(map(str, sorted(map(int, indexes))))}" if indexes else "none"
 
 
 class History(Witness):
     """The console's own broker, 1, stays up."""
 
-    def __init__(self, cluster, seed, tools):
+    def __init__(self, cluster: Cluster, seed: int, tools: Tools) -> None:
         super().__init__(cluster)
         self._tools = tools
         self._random, self._numbers = random.Random(seed), count()
-        self._members = {group: [] for group in GROUPS}
-        self._started, self._stopped = [], None
+        self._members: dict[str, list[subprocess.Popen[bytes]]] = {group: [] for group in GROUPS}
+        self._started: list[subprocess.Popen[bytes]] = []
+        self._stopped = 0
 
-    def close(self):
+    def close(self) -> None:
         for process in self._started:
             process.kill()
             process.communicate()
         self._started.clear()
 
-    def happen(self):
+    def happen(self) -> str:
         """Run each kind of step, in a random order. Each group has a member at the end."""
-        steps = [self._join] * 4 + [self._kill, self._leave, self._recreate, self._toggle_broker] * 2 + [self._grow]
+        steps: list[Callable[[], object]] = [self._join] * 4
+        steps += [self._kill, self._leave, self._recreate, self._toggle_broker] * 2 + [self._grow]
         steps += self._random.choices([self._toggle_broker, self._kill], k=1)
         self._random.shuffle(steps)
         for group in GROUPS:
@@ -75,12 +81,11 @@ class History(Witness):
         for group, members in self._members.items():
             if not members:
                 self._join(group)
-        for group, members in self._members.items():
-            if group != "share":
-                wait_until(lambda group=group, members=members: len(self._described(group)) == len(members))
+        counts = {group: len(members) for group, members in self._members.items() if group != "share"}
+        wait_until(lambda: {group: len(self._described(group)) for group in counts} == counts)
         return ", ".join(done)
 
-    def _join(self, group=None):
+    def _join(self, group: str | None = None) -> str:
         group = group or self._random.choice(list(GROUPS))
         config = self.config | GROUPS[group] | {"group.id": group, "topic.metadata.refresh.interval.ms": 1000}
         process = subprocess.Popen([sys.executable, "-c", _MEMBER, json.dumps(config)], stdin=subprocess.PIPE)
@@ -88,53 +93,54 @@ class History(Witness):
         self._started.append(process)
         return group
 
-    def _depart(self):
+    def _depart(self) -> tuple[str, subprocess.Popen[bytes]]:
         group = self._random.choice([group for group, members in self._members.items() if members] or [self._join()])
         return group, self._members[group].pop(0)
 
-    def _kill(self):
+    def _kill(self) -> str:
         group, process = self._depart()
         process.kill()
         return group
 
-    def _leave(self):
+    def _leave(self) -> str:
         group, process = self._depart()
+        assert process.stdin is not None
         process.stdin.write(b"\n")
         process.stdin.flush()
         return group
 
-    def _recreate(self):
+    def _recreate(self) -> str:
         self.recreate("orders", [f"order-{next(self._numbers)}"])
         return "orders"
 
-    def _grow(self):
+    def _grow(self) -> int:
         total = self.partitions("orders") + 1
         result_of(self.admin.create_partitions([kafka.NewPartitions("orders", total)]))
         return total
 
-    def _toggle_broker(self):
+    def _toggle_broker(self) -> int:
         broker_id = self._stopped or self._random.choice([2, 3])
         self.cluster.node(broker_id, "start" if self._stopped else self._random.choice(["stop", "kill"]))
-        self._stopped = None if self._stopped else broker_id
+        self._stopped = 0 if self._stopped else broker_id
         return broker_id
 
-    def kill_others(self):
+    def kill_others(self) -> None:
         self.close()
         for broker_id in {2, 3} - {self._stopped}:
             self.cluster.nodes[broker_id].kill()
 
-    def start_others(self):
+    def start_others(self) -> None:
         for broker_id in 2, 3:
             self.cluster.nodes[broker_id].start()
 
-    def create(self, topic, partition_count=1):
+    def create(self, topic: str, partition_count: int = 1) -> None:
         result_of(self.admin.create_topics([kafka.NewTopic(topic, partition_count, 2)]))
         wait_until(lambda: self.partitions(topic) == partition_count)
 
-    def _described(self, group):
+    def _described(self, group: str) -> Any:
         return result_of(self.admin.describe_consumer_groups([group])).members
 
-    def _owners(self, group):
+    def _owners(self, group: str) -> list[list[Any]]:
         if group == "share":  # librdkafka cannot describe a share group
             arguments = ["--bootstrap-server", self.cluster.bootstrap_servers, "--group", group]
             lines = self._tools.run("kafka-share-groups", *arguments, "--describe", "--members", "--verbose").lines
@@ -146,7 +152,7 @@ class History(Witness):
         }
         return [[member_id, _text(indexes)] for member_id, indexes in owned.items()]
 
-    def truth(self, view):
+    def truth(self, view: str) -> list[list[Any]]:
         if view.startswith("owners") or view == "members":
             return self._owners("consumer" if view == "members" else view.split()[1])
         if view == "groups":

@@ -20,7 +20,7 @@ CONFIG = {"authorizer.class.name": STANDARD_AUTHORIZER, "super.users": "User:ANO
 FIELDS = [{"name": "id", "type": "long"}, {"name": "cents", "type": "int", "default": 0}]
 
 
-def consume_slowly(bootstrap, stopped):
+def consume_slowly(bootstrap: str, stopped: threading.Event) -> None:
     config = {"group.id": "billing", "client.id": "billing", "auto.offset.reset": "earliest"}
     with closing(Consumer(config | {"bootstrap.servers": bootstrap, "group.protocol": "consumer"})) as consumer:
         consumer.subscribe(["orders"])
@@ -28,7 +28,7 @@ def consume_slowly(bootstrap, stopped):
             consumer.poll(0.1)
 
 
-def main(folder):
+def main(folder: Path | str) -> None:
     topics = {"orders": 3, "invoices": 1, "orders-dlq": 1}
     with Cluster(brokers=3, topics=topics, console=True, registry=True, config=CONFIG, process=True) as cluster:
         for count in 1, 2:

@@ -36,7 +36,7 @@ export function Records({ parameters, cluster }) {
   // New rows would move what the user is looking at.
   const list = useRecords(wanted, limit, !isLive || (start === "newest" && Boolean(record || offset || isPointing)));
   const { rows, isReading, isComplete } = list;
-  const hasMore = isReading ? offset > 0 : !isComplete && Math.max(limit, rows.length) < ROWS_MAX;
+  const hasMore = isReading ? offset > 0 : !isComplete && rows.length < ROWS_MAX && !list.isStopped && !list.problem;
   const turn = (next) => {
     const isLoaded = isComplete || next + STEP <= rows.length;
     change({ offset: next || null, record: null, ...(!isLoaded && { limit: Math.min(next * 10, ROWS_MAX) }) });

@@ -81,21 +81,21 @@ export function reasonsIn(message) {
   return described.length ? described : [message.replace(/^Invalid schema .*?details: /s, "")];
 }
 
+const explained = ({ status, message }) => new Error([...(status === 422 ? ["This is not a valid schema."] : []), ...reasonsIn(message)].join("\n"));
 const unless404 = (promise) => promise.catch((error) => (error.status === 404 ? null : Promise.reject(error)));
 
 // Returns the reasons why registering would fail, or would not do what the form says.
 async function objections(subject, isNew, body) {
   if (subject !== subject.trim()) return ["A subject must not begin or end with a space. No serializer would find it."];
   if (isNew && (await unless404(get(`${pathOf(subject)}/versions`)))) return [`The subject ${subject} exists already. To change its schema, open it and choose "New version".`];
-  if (!body.schema.trim()) return [];
+  if (isNew || !body.schema.trim()) return []; // the registry only parses a subject's first schema when it is registered
   try {
-    const same = isNew ? null : await unless404(ask(pathOf(subject), body));
+    const same = await unless404(ask(pathOf(subject), body));
     if (same) return [`This is version ${same.version}, so there is nothing to register. Change the schema.`];
     const verdict = await ask(`${ROOT}/compatibility/subjects/${encodeURIComponent(subject)}/versions?verbose=true`, body);
     return verdict.is_compatible ? [] : ["Not compatible. Change the schema, or the subject's compatibility level.", ...reasonsIn(verdict.messages.join("\n"))];
   } catch (error) {
-    if (error.status !== 422) throw error;
-    return ["This is not a valid schema.", ...reasonsIn(error.message)];
+    throw explained(error);
   }
 }
 
@@ -104,7 +104,7 @@ export function NewVersion({ subject = "", base, onRegistered }) {
   const form = useForm(`schema ${subject}`, { name: subject, kind: base?.schemaType || "AVRO", schema: text(base) }, async () => {
     const found = await objections(name, !base, body);
     if (found.length) throw new Error(found.join("\n"));
-    await send(`${pathOf(name)}/versions`, body).catch((error) => Promise.reject(new Error(reasonsIn(error.message).join("\n"))));
+    await send(`${pathOf(name)}/versions`, body).catch((error) => Promise.reject(explained(error)));
     onRegistered?.();
     go(address("schema", { subject: name }), Boolean(base));
   });
@@ -119,7 +119,7 @@ export function NewVersion({ subject = "", base, onRegistered }) {
       </div>`}
       <textarea class="code" rows="18" required spellcheck="false" aria-label="Schema" ...${form.field("schema")}></textarea>
       <${Problem} text=${check.problem || check.value?.join("\n")} />
-      ${check.value?.length === 0 && schema.trim() && html`<p class="done" role="status">${base ? "Compatible" : "Valid"}</p>`}
+      ${base && check.value?.length === 0 && schema.trim() && html`<p class="done" role="status">Compatible</p>`}
       <${Outcome} form=${form} />
       <div class="actions"><${Discard} form=${form} /><${Submit} form=${form} disabled=${check.value?.length > 0}>Register<//></div>
     <//>

@@ -147,8 +147,9 @@ class _ListedSelection(Selection):
 
 
 class Records:
-    def __init__(self, cluster: Cluster, schemas: Schemas) -> None:
-        self._cluster, self._schemas = cluster, schemas
+    def __init__(self, cluster: Cluster, watching: Cluster, schemas: Schemas) -> None:
+        """`watching` is the client for live lists."""
+        self._cluster, self._watching, self._schemas = cluster, watching, schemas
 
     def page(self, parameters: Parameters) -> Work[Json]:
         """Return the matching records as one JSON document."""
@@ -162,8 +163,9 @@ class Records:
     def stream(self, parameters: Parameters) -> Work[Writer]:
         """Stream matching records and progress events. With `follow`, continue with records that are appended later."""
         query = yield from self._query(parameters, parameters.number("limit", 100, 1, LIMIT_MAX))
-        cluster, clock = self._cluster.for_user(parameters.request), self._cluster.broker.clock
-        scan, is_following = RecordScan(cluster, self._decoders(parameters), query), parameters.flag("follow")
+        is_following, clock = parameters.flag("follow"), self._cluster.broker.clock
+        cluster = (self._watching if is_following else self._cluster).for_user(parameters.request)
+        scan = RecordScan(cluster, self._decoders(parameters), query)
         allowed = parameters.allowed_gaps()
         yield from scan.prepare()
         require_complete(with_gaps({}, _gaps(scan)), allowed)

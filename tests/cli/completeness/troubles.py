@@ -23,7 +23,7 @@ from klamm.cli.client_access import access_from, read_settings
 from klamm.cli.connecting import open_client, parse_bootstrap
 from klamm.client import topics
 from klamm.client.wire_client import WireClient
-from klamm.console.cluster import CLIENT_ID as CONSOLE_CLIENT_ID
+from klamm.console.cluster import CLIENT_ID, WATCHING_CLIENT_ID
 from klamm.server.cluster_client import ClusterClient
 from klamm.server.shares import state_client
 from klamm.testing import Cluster
@@ -253,7 +253,7 @@ class Shop:
         frozen = trouble.broker if trouble is not None and trouble.action == "pause" else None
 
         def counting_send(client, destination, request, newest):
-            if destination == frozen and client._client_id == CONSOLE_CLIENT_ID:
+            if destination == frozen and client._client_id in (CLIENT_ID, WATCHING_CLIENT_ID):
                 requests.append(request)
             return send(client, destination, request, newest)
 
