@@ -228,3 +228,7 @@ def test_the_registry_s_errors_are_reduced_to_their_reasons(console: Console) ->
     refusal = console.ask("/api/registry/subjects/reasons/versions", body, Content_Type="application/json")
     ((reason,),) = called("schema.js", "page.reasonsIn", [[refusal.json["message"]]])
     assert reason.startswith("The type") and "errorType" not in reason
+    invalid = console.ask(
+        "/api/registry/subjects/new/versions", b'{"schema": "\\"lng\\""}', Content_Type="application/json"
+    )
+    assert called("schema.js", "page.reasonsIn", [[invalid.json["message"]]]) == [["Undefined schema: lng"]]

@@ -47,8 +47,7 @@ withBrowser(async (newContext) => {
   }
   await history;
   await save(group, "group");
-  await guide.locator("tbody").hover();
-  await guide.locator("tr[data-record]").nth(2).click();
+  await guide.locator("tbody").evaluate((body) => body.rows[1].click());
   await guide.locator(".record").waitFor();
   await save(guide, "guide");
   await guide.locator("summary", { hasText: "Change" }).click();

@@ -78,7 +78,7 @@ function Level({ subject }) {
 // The registry words its errors as Confluent's does, with the whole schema and Java's notation. This keeps the reasons.
 export function reasonsIn(message) {
   const described = [...message.matchAll(/description:\s*(?:'(.*?)'|"(.*?)")(?:, additionalInfo|})/gs)].map(([, single, double]) => single ?? double);
-  return described.length ? described : [message.replace(/^Invalid schema .*?details: /s, "")];
+  return described.length ? described : [message.replace(/^Invalid schema .*details: /s, "")];
 }
 
 const explained = ({ status, message }) => new Error([...(status === 422 ? ["This is not a valid schema."] : []), ...reasonsIn(message)].join("\n"));
