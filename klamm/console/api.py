@@ -77,12 +77,7 @@ class ConsoleApi:
         rebalances = Rebalances(broker, peers)
         self.activity = Activity(cluster, self._schemas, self._observer, rebalances, peers)
 
-        def for_user(function: Callable[[Cluster, Parameters], Work[Any]]) -> Operation:
-            return partial(_for_user, self._acting, function)
-
-        def watching(function: Callable[[Cluster, Parameters], Work[Any]]) -> Operation:
-            return partial(_for_user, cluster, function)
-
+        for_user, watching = _routes_with(self._acting), _routes_with(cluster)
         self._reads: dict[str, Operation] = {
             "/api/cluster": lambda parameters: overview(cluster, registry is not None),
             "/api/topics": topics.page,
@@ -257,6 +252,10 @@ def _json(operation: Operation, parameters: Parameters) -> Work[Response]:
 def _read(operation: Operation, parameters: Parameters) -> Work[Any]:
     allowed = parameters.allowed_gaps()
     return require_complete((yield from _executed(operation, parameters)), allowed)
+
+
+def _routes_with(cluster: Cluster) -> Callable[[Callable[[Cluster, Parameters], Work[Any]]], Operation]:
+    return lambda function: partial(_for_user, cluster, function)
 
 
 def _for_user(

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client.groups import assigned_partitions
 
 if TYPE_CHECKING:
-    from klamm.coordinators.groups.group_events import Holder
     from klamm.coordinators.groups.group_history import Change
+    from klamm.coordinators.groups.holder import Holder
 
 Json = dict[str, Any]
 Owners = dict[str, set[tuple[str, int]]]

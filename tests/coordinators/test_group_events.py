@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from klamm.coordinators.groups.group_events import HOLDERS_MAX, KEPT, GroupEvents, Holder
+from klamm.coordinators.groups.group_events import HOLDERS_MAX, KEPT, GroupEvents
+from klamm.coordinators.groups.holder import Holder
 from tests.clock import FakeClock
 from tests.coordinators.consumer.consumer_harness import ConsumerHarness
 from tests.coordinators.group_harness import GroupHarness

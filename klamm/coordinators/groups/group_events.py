@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.coordinators.groups.holder import Holder
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -17,17 +18,6 @@ KEPT: Final = 2000
 HOLDERS_MAX: Final = 100
 """The maximum number of members that an event lists. If more members own partitions, the event lists none."""
 TOPICS_CHANGED: Final = "the partitions of its topics have changed"
-
-
-class Holder(NamedTuple):
-    """A member and the partitions that it owns.
-
-    In a classic group, `assigned` is the encoded assignment. In other groups, it maps topic ids to partitions.
-    """
-
-    member_id: str
-    client_id: str
-    assigned: Any
 
 
 class GroupEvent(NamedTuple):

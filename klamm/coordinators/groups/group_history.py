@@ -20,11 +20,10 @@ from collections import deque
 from collections.abc import Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.coordinators.groups.group_events import Holder
+from klamm.coordinators.groups.holder import Holder
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.coordinators.groups.epoch_group import EpochGroup
     from klamm.runtime.clock import Clock
 
 OF_GROUP_MAX: Final = 2000
@@ -63,7 +62,7 @@ class GroupHistory:
         self.has_dropped = False
         self._count = 0
 
-    def new_epoch(self, group: EpochGroup[Any], text: str, member: Any = None, leaving_count: int = 0) -> None:
+    def new_epoch(self, group: Any, text: str, member: Any = None, leaving_count: int = 0) -> None:
         """Record that the group's next epoch begins. If there is a `member`, `text` says what it has done."""
         who = ("", "") if member is None else (member.member_id, member.client_id)
         self.add(group.group_id, "rebalance", text, *who, group.epoch + 1, (), group.type_name)
@@ -81,7 +80,7 @@ class GroupHistory:
         holder, size = Holder(member.member_id, member.client_id, assigned), len(group.members) + (not is_known)
         self.add(group.group_id, kind, "", *holder[:2], member.epoch, (holder,), group.type_name, size, instance_id)
 
-    def loaded(self, group_id: str, group: EpochGroup[Any] | None) -> None:
+    def loaded(self, group_id: str, group: Any) -> None:
         """Record that this broker coordinates a group from now on, and how far its rebalance has come.
 
         `group` is None for a classic group, which is never loaded in the middle of a rebalance.

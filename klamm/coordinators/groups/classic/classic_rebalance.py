@@ -21,8 +21,9 @@ from klamm.coordinators.groups.classic.classic_group import (
 from klamm.coordinators.groups.classic.classic_member import ClassicMember
 from klamm.coordinators.groups.classic.classic_records import group_record
 from klamm.coordinators.groups.group import Groups
-from klamm.coordinators.groups.group_events import GroupEvents, Holder
+from klamm.coordinators.groups.group_events import GroupEvents
 from klamm.coordinators.groups.group_settings import GroupSettings
+from klamm.coordinators.groups.holder import Holder
 from klamm.coordinators.runtime.changes import Changes
 from klamm.kproto import errors
 from klamm.kproto.messages.join_group import JoinGroupResponse

@@ -21,7 +21,8 @@ from klamm.coordinators.groups.consumer.consumer_records import (
 from klamm.coordinators.groups.consumer.subscriptions import ResolvedPattern, Subscriptions
 from klamm.coordinators.groups.epoch_group import NO_TARGET
 from klamm.coordinators.groups.group import CommitTopic
-from klamm.coordinators.groups.group_events import HOLDERS_MAX, Holder
+from klamm.coordinators.groups.group_events import HOLDERS_MAX
+from klamm.coordinators.groups.holder import Holder
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors

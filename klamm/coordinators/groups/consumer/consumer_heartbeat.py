@@ -19,9 +19,10 @@ from klamm.coordinators.groups.consumer.reconciliation import TargetAssignment, 
 from klamm.coordinators.groups.consumer.subscriptions import Subscriptions
 from klamm.coordinators.groups.consumer.target_assignment import compute_targets
 from klamm.coordinators.groups.group import Group, Groups
-from klamm.coordinators.groups.group_events import TOPICS_CHANGED, Holder
+from klamm.coordinators.groups.group_events import TOPICS_CHANGED
 from klamm.coordinators.groups.group_settings import ConsumerSettings, GroupConfigCache, GroupTimes
 from klamm.coordinators.groups.group_topics import GroupTopics
+from klamm.coordinators.groups.holder import Holder
 from klamm.coordinators.groups.member_checks import (
     JOINS,
     LEAVES,
