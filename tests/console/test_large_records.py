@@ -1,12 +1,16 @@
-"""Viewing large records in the console does not delay the broker's clients."""
+"""Viewing large or many records in the console neither delays the broker's clients nor fills its memory."""
 
 from __future__ import annotations
 
 import json
+from urllib.parse import urljoin
+from urllib.request import urlopen
 
 import pytest
 
+from klamm.console.records.record_scan import RecordScan
 from klamm.kproto.varint import write_varint
+from klamm.testing import Cluster
 from tests.loop_watchdog import LoopWatchdog
 from tests.served_node import served_node
 
@@ -41,3 +45,16 @@ async def test_a_large_value_with_a_schema() -> None:
             response = await served.http("GET", "/api/records?topic=avro&filter=199999", service="console")
         (row,) = json.loads(response.body)["records"]
         assert (row["value"]["kind"], row["value"]["text"][:10]) == ("avro", "[0, 1, 2, ")
+
+
+def test_an_export_does_not_hold_the_rows_behind_one_newer_timestamp(monkeypatch):
+    held, emit = [], RecordScan._emit
+    monkeypatch.setattr(RecordScan, "_emit", lambda scan, *rest: held.append(len(scan._pending)) or emit(scan, *rest))
+    with Cluster(console=True, topics={"t": 1}, process=False) as cluster:
+        now_ms = cluster.produce("t", "newest")["records"][0]["timestamp"]
+        cluster.produce(
+            "t", records=[{"value": "old" * 150, "timestamp": now_ms - 9000 + each} for each in range(4000)]
+        )
+        with urlopen(urljoin(cluster.console_url, "/api/export?topic=t&format=jsonl&start=oldest")) as response:
+            assert [json.loads(line)["offset"] for line in response] == list(range(4001))
+    assert max(held) < 4000

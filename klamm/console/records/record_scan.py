@@ -213,6 +213,8 @@ class RecordScan:
         if bound is not None:
             lane.bound = max(lane.bound, self._sign * bound)
         yield from self._add(lane, matches)
+        if self._query.keeps_offset_order:  # otherwise one newer timestamp would hold back all later rows
+            lane.bound = max(lane.bound, lane.newest_ms)
         if size > 2 * _FETCH_BYTES:
             lane.span = max(lane.span * _FETCH_BYTES // size, 1)
         elif size < _FETCH_BYTES:
