@@ -7,7 +7,7 @@ import re
 from contextlib import suppress
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeAlias
 from urllib.parse import parse_qsl
 
 from klamm.client.offsets import Position
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
+_Offsets: TypeAlias = "dict[TopicPartition, int]"
+
 MEDIA_TYPE: Final = "application/x-ndjson"
 _PARAMETERS: Final = frozenset({"from", "partition", "follow", "limit", "timeout_ms", "format", "allow"})
 _DECODING: Final = ("auto", "readable")
@@ -49,49 +51,54 @@ class ReadQuery(NamedTuple):
     form: str
 
 
+class _Span(NamedTuple):
+    """What to read. If the records up to `ends` are too few, those up to `hidden_ends` follow once they are stable."""
+
+    starts: _Offsets
+    ends: _Offsets | None
+    hidden_ends: _Offsets
+
+
 def respond(steps: Scope, call: RestCall) -> Work[Response]:
     """Start streaming records. Raises RestError or KafkaError for an invalid request, before anything is sent."""
     topic = call.topic()
     query = _query(call, topic)
     partitions = [(topic.name, index) for index in query.partitions]
     now_ms = call.cluster.broker.kafka_clock.time_ms()
-    ends, gap = (None, "") if query.follows else (yield from _ends(call, query, partitions))
+    hidden_ends: _Offsets = {}
+    if not query.follows:
+        _, hidden_ends = yield from call.cluster.run(find_ends(partitions))
+    # With a limit, the records before an open transaction may be enough, so only the stream can tell.
+    is_decided_later = not call.allows_gaps and query.limit is not None
+    if hidden_ends and not (call.allows_gaps or is_decided_later):
+        yield from _await(call, hidden_ends, query.timeout_ms)
+    ends = None if query.follows else (yield from call.cluster.run(list_stable_ends(partitions)))
     positions, warnings = yield from call.cluster.run(locate_in_log(partitions, query.start, now_ms))
     for text in warnings:
         call.warn(text)
-    reader = Reader(positions, ends, is_committed=True, warns_of_resets=True)
+    if ends is not None and not is_decided_later and (gap := hidden_records_warning(ends, hidden_ends)):
+        call.refuse_gap(gap)
+    span = _Span(positions, ends, hidden_ends if is_decided_later else {})
 
     def begin(body: StreamedBody) -> None:
-        steps.begin(_stream(call, query, reader, body, gap))
+        steps.begin(_stream(call, query, span, body))
 
     return Response(200, content_type=MEDIA_TYPE, stream=begin)
 
 
-def _ends(
-    call: RestCall, query: ReadQuery, partitions: list[TopicPartition]
-) -> Work[tuple[dict[TopicPartition, int], str]]:
-    """Return where to stop, and what that leaves out. It first waits for the transactions that are open now.
-
-    With a limit, the records before such a transaction may be enough, so only the stream can tell.
-    """
-    ends, hidden_ends = yield from call.cluster.run(find_ends(partitions))
-    if not call.allows_gaps and hidden_ends and query.limit is None:
-        cluster = call.cluster if query.timeout_ms is None else call.cluster.retrying_for(query.timeout_ms)
-        yield from cluster.run(await_transactions(hidden_ends))
-        ends = yield from call.cluster.run(list_stable_ends(partitions))
-    gap = hidden_records_warning(ends, hidden_ends)
-    if gap and (query.limit is None or call.allows_gaps):
-        call.refuse_gap(gap)
-        return ends, ""
-    return ends, gap
+def _await(call: RestCall, hidden_ends: _Offsets, timeout_ms: float | None) -> Work[None]:
+    cluster = call.cluster if timeout_ms is None else call.cluster.retrying_for(timeout_ms)
+    return cluster.run(await_transactions(hidden_ends))
 
 
-def _stream(call: RestCall, query: ReadQuery, reader: Reader, body: StreamedBody, gap: str) -> Work[None]:
+def _stream(call: RestCall, query: ReadQuery, span: _Span, body: StreamedBody) -> Work[None]:
     cluster = (call.cluster.with_own_connections() if query.follows else call.cluster).warning_to(call.log_once)
     clock, left = cluster.broker.clock, query.limit
     deadline_ms = clock.monotonic_ms() + (inf if query.timeout_ms is None else query.timeout_ms)
     body.error_text = lambda reason: f"{write_exact({'error': reason})}\n"
-    try:
+
+    def send(reader: Reader) -> Work[None]:
+        nonlocal left
         while body.is_open and left != 0 and not reader.is_done:
             wait_ms = int(min(_WAIT_MS, deadline_ms - clock.monotonic_ms()))
             if wait_ms <= 0:
@@ -104,6 +111,18 @@ def _stream(call: RestCall, query: ReadQuery, reader: Reader, body: StreamedBody
             left = None if left is None else left - len(lines)
             body.write(b"".join(lines))
             yield body.drained()
+
+    try:
+        starts, ends, hidden_ends = span
+        yield from send(Reader(starts, ends, is_committed=True, warns_of_resets=True))
+        gap = ""
+        if ends is not None and hidden_ends and body.is_open and left != 0:
+            time_left_ms = None if query.timeout_ms is None else max(deadline_ms - clock.monotonic_ms(), 0)
+            yield from _await(call, hidden_ends, time_left_ms)
+            starts = {each: max(starts[each], ends[each]) for each in hidden_ends}
+            ends = yield from cluster.run(list_stable_ends(hidden_ends))
+            yield from send(Reader(starts, ends, is_committed=True, warns_of_resets=True))
+            gap = hidden_records_warning(ends, hidden_ends)
         if gap and left != 0:
             body.fail(gap)
         else:

@@ -1,10 +1,13 @@
 """The REST API refuses an incomplete response, unless its client allows that."""
 
+import json
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection
 from threading import Event
 from urllib.parse import urlsplit
+
+import pytest
 
 from compat.features.commands.in_process import klamm
 from compat.harness.waiting import wait_until
@@ -53,17 +56,20 @@ def test_records_behind_an_open_transaction_are_refused():
         cluster.create_topic("later")
         cluster.produce("later", "first")
         cluster.produce("later", "pending", transaction="open")
-        enough, too_few = (get(f"{cluster.rest_url}/topics/later/records?limit={count}")[2] for count in (1, 2))
-        assert '"first"' in enough and "error" not in enough and too_few.startswith(enough + '{"error":')
+        url = f"{cluster.rest_url}/topics/later/records"
+        enough, too_few = (get(f"{url}?limit={limit}")[2] for limit in ("1", "2&timeout_ms=1"))
+        assert '"first"' in enough and "error" not in enough and too_few.removeprefix(enough).startswith('{"error":')
         assert get(f"{cluster.rest_url}/topics/later/records?allow=all")[0] == 400
 
 
-def test_a_read_waits_for_the_transactions_that_are_open(monkeypatch):
+@pytest.mark.parametrize("query", ["", "limit=5"])
+def test_a_read_waits_for_the_transactions_that_are_open(monkeypatch, query):
     waiting, await_transactions = Event(), reading.await_transactions
     monkeypatch.setattr(reading, "await_transactions", lambda ends: waiting.set() or await_transactions(ends))
     with Cluster(rest=True, topics=["t"], process=False) as cluster, ThreadPoolExecutor() as pool:
+        cluster.produce("t", "first")
         opened = cluster.produce("t", "pending", transaction="open")
-        response = pool.submit(get, f"{cluster.rest_url}/topics/t/records")
+        response = pool.submit(get, f"{cluster.rest_url}/topics/t/records?{query}")
         assert waiting.wait(30)
         cluster.end_transaction(opened["transactional_id"], commit=True)
-        assert '"pending"' in response.result()[2]
+        assert [json.loads(line)["value"] for line in response.result()[2].splitlines()] == ["first", "pending"]
