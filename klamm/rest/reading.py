@@ -72,10 +72,11 @@ def respond(steps: Scope, call: RestCall) -> Work[Response]:
     is_decided_later = not call.allows_gaps and query.limit is not None
     if hidden_ends and not (call.allows_gaps or is_decided_later):
         yield from _await(call, hidden_ends, query.timeout_ms)
-    ends = None if query.follows else (yield from call.cluster.run(list_stable_ends(partitions)))
     positions, warnings = yield from call.cluster.run(locate_in_log(partitions, query.start, now_ms))
     for text in warnings:
         call.warn(text)
+    # The ends are listed last, because `from=-3` may count back from a record that has only just arrived.
+    ends = None if query.follows else (yield from call.cluster.run(list_stable_ends(partitions)))
     if ends is not None and not is_decided_later and (gap := hidden_records_warning(ends, hidden_ends)):
         call.refuse_gap(gap)
     span = _Span(positions, ends, hidden_ends if is_decided_later else {})

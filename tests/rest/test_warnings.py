@@ -11,6 +11,7 @@ import pytest
 
 from compat.features.commands.in_process import klamm
 from compat.harness.waiting import wait_until
+from klamm.client.producing import NewRecord, Producer
 from klamm.rest import reading
 from klamm.testing import Cluster
 from tests.rest.test_links import root_of
@@ -73,3 +74,16 @@ def test_a_read_waits_for_the_transactions_that_are_open(monkeypatch, query):
         assert waiting.wait(30)
         cluster.end_transaction(opened["transactional_id"], commit=True)
         assert [json.loads(line)["value"] for line in response.result()[2].splitlines()] == ["first", "pending"]
+
+
+def test_the_last_records_of_a_topic_that_grows_meanwhile(monkeypatch):
+    locate_in_log = reading.locate_in_log
+
+    def after_a_write(*arguments):
+        yield from Producer("t", 0).produce([NewRecord(None, None, b"new", (), None)], 0)
+        return (yield from locate_in_log(*arguments))
+
+    monkeypatch.setattr(reading, "locate_in_log", after_a_write)
+    with Cluster(rest=True, topics=["t"], process=False) as cluster:
+        cluster.produce("t", "old")
+        assert '"new"' in get(f"{cluster.rest_url}/topics/t/records?from=-1")[2]
