@@ -307,12 +307,15 @@ class Schemas:
         NoSchemaError.
         """
         content = page = yield from self._ask_once(path, body, method)
-        while body is None and not method and isinstance(page, list) and len(page) >= _PAGE_MIN:
-            page = yield from self._ask_once(f"{path}{'&' if '?' in path else '?'}offset={len(content)}", None, "")
-            if page[:1] == content[:1]:  # this registry ignores the offset, because it has no pages
-                break
-            content = content + page
-        return content
+        if body is not None or method or not isinstance(content, list) or len(content) < _PAGE_MIN:
+            return content
+        items, offset, count = {repr(each): each for each in page}, len(page), 0
+        # A registry without pages ignores the offset, and sends its list again, perhaps changed or in another order.
+        while len(page) >= _PAGE_MIN and len(items) > count:
+            page = yield from self._ask_once(f"{path}{'&' if '?' in path else '?'}offset={offset}", None, "")
+            offset, count = offset + len(page), len(items)
+            items |= {repr(each): each for each in page}
+        return list(items.values())
 
     def _ask_once(self, path: str, body: dict[str, Any] | None, method: str) -> Work[Any]:
         if self._registry is None:

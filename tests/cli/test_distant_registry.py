@@ -182,8 +182,13 @@ def test_lists_have_all_their_pages(relay):
     for name in names:
         register(relay, name, "a")
     assert client_of(relay.url).ask("/subjects") == names
-    without_pages = Schemas(lambda request: Response(200, json.dumps(names).encode()))
-    assert run_to_completion(without_pages.ask("/subjects")) == names
+
+
+@pytest.mark.parametrize("later", ["abcdefghij", "jihgfedcba", "0abcdefghij"])
+def test_a_registry_without_pages_may_change_its_list(later):
+    lists = [later, later, "abcdefghij"]
+    schemas = Schemas(lambda request: Response(200, json.dumps([*lists.pop()]).encode()))
+    assert sorted(run_to_completion(schemas.ask("/subjects"))) == sorted(later)
 
 
 def test_klamms_registry_lists_at_most_1000_schemas(relay):
