@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
+    import argparse
     import ssl
     from collections.abc import Mapping
 
@@ -72,6 +73,17 @@ def read_settings(path: str | None) -> dict[str, str]:
     from klamm.launch.settings_sources import read_properties
 
     return {entry.name: entry.value.strip() for entry in read_properties(path, _without_escapes_for_librdkafka)}
+
+
+def command_settings(args: argparse.Namespace) -> Mapping[str, str]:
+    """Return the settings in --command-config. Raises OSError or ConfigError.
+
+    The file is read only once, because it may be a pipe, as with `<(...)` in a shell.
+    """
+    if not hasattr(args, "command_settings"):
+        args.command_settings = with_provided_values(read_settings(args.command_config))
+    settings: Mapping[str, str] = args.command_settings
+    return settings
 
 
 def _without_escapes_for_librdkafka(text: str) -> str:

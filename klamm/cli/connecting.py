@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from klamm.cli.client_access import ClientSecurity, access_from, read_settings, with_provided_values
+from klamm.cli.client_access import ClientSecurity, access_from, command_settings
 from klamm.client.blocking import Client, ConnectionFailed, Unreachable, failure_text
 from klamm.findings import Finding, Kind, Refusal
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -48,7 +48,7 @@ def named_servers(args: argparse.Namespace) -> str | None:
     """Return the brokers that -b, its variable or --command-config names. Raises ConfigError or OSError."""
     if args.bootstrap_server is not None:
         return str(args.bootstrap_server)
-    settings = with_provided_values(read_settings(args.command_config))
+    settings = command_settings(args)
     listed = settings.get("bootstrap.servers") or settings.get("metadata.broker.list")
     return re.sub(r"\w+://", "", listed) if listed else None  # clients accept a protocol before each address
 
@@ -61,7 +61,7 @@ def servers_of(args: argparse.Namespace) -> list[Address]:
 
 def access_of(args: argparse.Namespace) -> ClientSecurity:
     """Load the TLS and SASL settings from --command-config. Raises ConfigError or OSError."""
-    return access_from(read_settings(args.command_config))
+    return access_from(command_settings(args))
 
 
 def seconds(text: str) -> float:

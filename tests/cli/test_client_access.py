@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -201,6 +202,18 @@ def test_librdkafkas_aliases_and_its_ca_for_the_issuer(tmp_path: Path) -> None:
 def test_the_key_password_has_escapes_only_for_java(tmp_path: Path, other: str, password: str) -> None:
     file = librdkafka_file(tmp_path, {"ssl.key.password": "a\\tb", other: "key"})
     assert read_settings(file)["ssl.key.password"] == password
+
+
+@pytest.mark.posix("it has no /dev/fd")
+def test_the_settings_may_come_from_a_pipe(monkeypatch) -> None:
+    monkeypatch.delenv("KLAMM_BOOTSTRAP_SERVER", raising=False)
+    with Cluster(secure="plain", topics=["t"]) as secured:
+        reading, writing = os.pipe()
+        with open(writing, "w") as pipe:
+            pipe.write(secured.client_properties)
+        with open(reading):
+            done = klamm("topics", "list", "--command-config", f"/dev/fd/{reading}")
+    assert (done.status, done.out) == (0, "t\n")
 
 
 def test_a_java_client_with_a_config_provider_and_the_jvms_trust_store(tmp_path: Path, monkeypatch) -> None:

@@ -7,7 +7,7 @@ import time
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.cli.client_access import access_from, read_settings, with_provided_values
+from klamm.cli.client_access import access_from, command_settings
 from klamm.cli.commands.registry_transport import RegistryTransport
 from klamm.cli.http_access import Url, basic, kafka_authorization, parse_url
 from klamm.http.message import Request, Response
@@ -40,7 +40,7 @@ class RegistryClient:
     def __init__(self, urls: str, args: argparse.Namespace, agent: str = "") -> None:
         self._agent = agent
         self.command_config: str | None = args.command_config
-        self._settings = settings = with_provided_values(read_settings(args.command_config))
+        self._settings = settings = command_settings(args)
         own = {name.removeprefix(_PREFIX): text for name, text in settings.items() if name.startswith(_PREFIX)}
         tls = _tls_of(settings, own)
         parsed = [_parse(text.strip(), is_https=tls is not None) for text in urls.split(",")]
