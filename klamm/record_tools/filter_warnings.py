@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterable, Iterator
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.record_tools.diagnosis.judge import Cause, Diagnosis, enum_symbols, why_missing, why_unequal
-from klamm.record_tools.diagnosis.survey import Strength
+from klamm.record_tools.diagnosis.survey import Route, Strength
 from klamm.record_tools.filter_syntax import ORDERS, has_value_form, is_number, quoted
 from klamm.system.humanize import tallied
 from klamm.tuples import NamedTuple
@@ -58,9 +58,11 @@ def judge(facts: FilterFacts, stage: Stage, warned: Container[str] = ()) -> list
     for each in facts.terms:
         subject = f"absent {each.term.field}"
         if subject not in warned and (text := _about_absence(each, stage)):
-            doubts.append(Doubt(subject, text, is_evident=_is_evident(why_missing(each))))
+            diagnosis = why_missing(each)
+            is_evident = _is_evident(diagnosis) and not _has_both_names(each, diagnosis, facts.terms)
+            doubts.append(Doubt(subject, text, is_evident))
         if stage is not Stage.READING:  # these can wait for complete counts
-            doubts += _about_contents(each, facts.records, stage)
+            doubts += _about_contents(each, facts, stage)
     first_of_subject: dict[str, Doubt] = {}
     for doubt in doubts:
         first_of_subject.setdefault(doubt.subject, doubt)
@@ -121,13 +123,33 @@ def _is_evident(diagnosis: Diagnosis | None) -> bool:
     return diagnosis is not None and diagnosis.strength is Strength.EVIDENT
 
 
+def _has_both_names(facts: TermFacts, diagnosis: Diagnosis | None, terms: Iterable[TermFacts]) -> bool:
+    if diagnosis is None or diagnosis.cause is not Cause.SIMILAR_NAME:
+        return False
+    route, depth = facts.sought.route, diagnosis.depth
+    return _has_term(terms, facts, (*route[:depth], diagnosis.meant, *route[depth + 1 :]), facts.term.text)
+
+
+def _has_term(terms: Iterable[TermFacts], like: TermFacts, route: Route, text: str) -> bool:
+    """Return whether the filter also has a term's corrected form, as `value.userId=1 or value.user_id=1` does.
+
+    Its author then knows both spellings, so neither is a mistake.
+    """
+    wanted = like.sought.part, route, like.term.is_negated, like.term.op, text
+    return any(
+        (each.sought.part, each.sought.route, each.term.is_negated, each.term.op, each.term.text) == wanted
+        for each in terms
+        if each is not like
+    )
+
+
 def _about_list(facts: TermFacts, depth: int) -> str:
     path, rest = _short(facts.sought.path(depth)), _short(".".join(map(str, facts.sought.route[depth:])))
     return f"{path} is a list: name one item, as in {path}[0].{rest}, or search all of them with {path}:TEXT"
 
 
-def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterator[Doubt]:
-    term, source = facts.term, _source(facts)
+def _about_contents(facts: TermFacts, of_filter: FilterFacts, stage: Stage) -> Iterator[Doubt]:
+    term, source, record_count = facts.term, _source(facts), of_filter.records
     if facts.is_field_known and facts.unreadable:
         yield Doubt(
             f"unreadable {facts.sought.part}",
@@ -160,7 +182,7 @@ def _about_contents(facts: TermFacts, record_count: int, stage: Stage) -> Iterat
             f"value {term.source}",
             f"{source} was {_truth(facts)} for all {tallied(facts.present, 'record')} with {_short(term.field)}, "
             f"which has values such as {shown}. It compares exactly, with one value",
-            is_evident=is_evident,
+            is_evident=is_evident and not _has_term(of_filter.terms, facts, facts.sought.route, str(meant)),
         )
     for word in facts.or_words_elsewhere:
         if word in facts.or_words_in_field or (is_number(word) and is_number(term.text)):

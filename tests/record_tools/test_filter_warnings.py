@@ -134,10 +134,13 @@ def test_an_ordinary_filter_gets_no_warning(text):
             "value.stauts!=done", "value.eror!=null", "key.id=7", "value.items.sku=A-1", "value.items=A-1",
             "value.name=Ann Lee", "value.id=7 or 8", "value.status!=Done", "value.status!=done or value.status!=failed",
             "timestamp>20261224", "-status=done", "status=failed", "customer.line1:x", "trace-id=c", "ann id>5",
+            "value.stauts=done or value.status=failed", "value.status=Done or value.status=failed",
         ]),
         *((text, False) for text in [
             "value.retried!=true", "value.error=null", "value.total>10", "value.name!=Zed Fox", "value.name>90s",
             "level=warn", '"status=failed"', "error=late", "-error=late", "value.status=sent",
+            "value.customer.orderRef=1 or value.customer.order_ref=1", "value.status=Done or value.status=done",
+            "value.status!=Done value.status!=done",
         ]),
     ],
 )  # fmt: skip
