@@ -47,7 +47,7 @@ class RegistryClient:
         if tls is None and any(url.is_https for url in parsed):
             tls = access_from({"security.protocol": "SSL"}).tls  # KAFKA_OPTS may name a trust store
         self._transport = RegistryTransport(parsed, tls, args.timeout)
-        user, token = ((settings | own).get(name) for name in ("basic.auth.user.info", "bearer.auth.token"))
+        user, token = ({**settings, **own}.get(name) for name in ("basic.auth.user.info", "bearer.auth.token"))
         user = parsed[0].user or user
         self._authorization = ""
         if user:
