@@ -1,12 +1,14 @@
 """Tests what a seed changes in a data directory that was seeded before, and which findings stop a startup."""
 
 import json
+from types import SimpleNamespace
 from urllib.request import urlopen
 
 import pytest
 
 from compat.harness.waiting import wait_until
 from klamm.client import configs, topics
+from klamm.client.cluster import describe_cluster
 from klamm.client.producing import NewRecord
 from klamm.control.errors import ControlError
 from klamm.control.seed import NewGroup, NewTopic, Seed
@@ -359,6 +361,17 @@ def test_an_edited_replication_factor_is_applied(start):
             assert values(cluster) == ["a"]
     with pytest.raises(ClusterError, match="replication factor"), start(seed("a", replication_factor=4), brokers=3):
         pass
+
+
+def test_a_broker_that_is_down_gets_its_replica_too():
+    with Cluster(brokers=3, controllers=1) as cluster:
+        cluster.create_topic("t", 1, replication_factor=1)
+        (topic,) = run(cluster, topics.list_topics(["t"]))
+        cluster.nodes[max({2, 3} - {*topic.partitions[0].replicas})].stop()
+        wait_until(lambda: any(node.is_fenced for node in run(cluster, describe_cluster()).nodes))
+        cluster.create_topic("u", 1, replication_factor=3)  # so the seed passes its validation
+        run(cluster, seed_startup._reassign(SimpleNamespace(run=iter), "t", 3))
+        wait_until(lambda: len(run(cluster, topics.list_topics(["t"]))[0].partitions[0].replicas) == 3)
 
 
 def test_a_new_subject_encodes_the_objects(start):

@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.client import configs, offsets, topics
-from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Send, check
+from klamm.client.operation import TIMEOUT_MS, check
 from klamm.client.producing import NewRecord
 from klamm.client.routing import partitions_of, send_to_controller
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError
@@ -39,7 +39,6 @@ from klamm.findings import Allowed, Finding, Kind, Refusal
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.delete_topics import DeleteTopicsRequest
-from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.uuids import uuid_bytes
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.schemas.record_json import from_object
@@ -370,8 +369,10 @@ def _reassign(context: NodeContext, name: str, count: int) -> Work[None]:
 
 
 def _broker_ids() -> Operation[list[int]]:
-    response = yield Send(ANY_BROKER, MetadataRequest(topics=[]))
-    return sorted(each.node_id for each in response.brokers)
+    """Return all registered brokers. Those in other containers may still be starting."""
+    from klamm.client.cluster import BROKER, describe_cluster
+
+    return [node.node_id for node in (yield from describe_cluster()).nodes if BROKER in node.roles]
 
 
 def _delete(context: NodeContext, judged: Mapping[str, Existing], may_lose_records: bool) -> Work[bool]:
