@@ -167,6 +167,14 @@ def test_only_a_nearby_registry_is_asked_again_for_a_known_id(relay, delay_s, lo
     assert (relay.asked.count(f"/schemas/ids/{schema_id}"), len(relay.clients)) == (lookup_count, 1)
 
 
+def test_an_outage_does_not_make_a_registry_seem_distant(relay):
+    client = client_of(relay.url)
+    before, relay.failures["/subjects"] = client.schemas, [DROP] * 4
+    assert client.ask("/subjects") == []
+    relay.clock.sleep(1.5)
+    assert client.schemas is not before
+
+
 def test_a_new_context_of_a_distant_registry_is_found(relay):
     ids = [register(relay, f"{name}-value", name) for name in "ab"]
     relay.delay_s = 0.3

@@ -46,6 +46,7 @@ class RegistryClient:
         parsed = [_parse(text.strip(), is_https=tls is not None) for text in urls.split(",")]
         if tls is None and any(url.is_https for url in parsed):
             tls = access_from({"security.protocol": "SSL"}).tls  # KAFKA_OPTS may name a trust store
+        self._is_all_https = all(url.is_https for url in parsed)  # a failover would take credentials along
         self._transport = RegistryTransport(parsed, tls, args.timeout)
         user, token = ({**settings, **own}.get(name) for name in ("basic.auth.user.info", "bearer.auth.token"))
         user = parsed[0].user or user
@@ -102,7 +103,7 @@ class RegistryClient:
     def _respond(self, request: Request) -> Response:
         response = self._send(request)
         # Send the Kafka credentials only after a 401, and never over plain HTTP if the broker connection is encrypted.
-        is_safe = self._transport.url.is_https or self._settings.get("security.protocol", "").upper() != "SASL_SSL"
+        is_safe = self._is_all_https or self._settings.get("security.protocol", "").upper() != "SASL_SSL"
         if response.status == _UNAUTHORIZED and is_safe and not self._has_own_user:
             self._authorization = kafka_authorization(self._settings)
             response = self._send(request)

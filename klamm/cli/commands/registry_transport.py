@@ -29,9 +29,9 @@ class RegistryTransport:
         self._timeout_s = timeout_s
         self._connections = {url: _connection(url, tls, timeout_s) for url in urls}
         weakref.finalize(self, _close, list(self._connections.values()))
-        self._has_responded = False
+        self._has_responded = self._was_down = False
         self.waited_s = 0.0
-        """The time that all requests have taken."""
+        """The time that requests have taken, except during an outage: a restarted registry may have reused ids."""
 
     @property
     def url(self) -> Url:
@@ -43,11 +43,11 @@ class RegistryTransport:
 
         Raises OSError if no registry responds.
         """
-        began_s = time.monotonic()
-        try:
-            return self._send_with_retries(request, headers, began_s + self._timeout_s)
-        finally:
+        began_s, self._was_down = time.monotonic(), False
+        response = self._send_with_retries(request, headers, began_s + self._timeout_s)
+        if not self._was_down:
             self.waited_s += time.monotonic() - began_s
+        return response
 
     def _send_with_retries(self, request: Request, headers: Mapping[str, str], deadline_s: float) -> Response:
         # A deletion may have taken effect despite the failure, and would then be refused the second time.
@@ -56,6 +56,7 @@ class RegistryTransport:
             try:
                 response, wanted_pause_s = self._send_to_any(request, headers)
             except OSError:
+                self._was_down = True
                 # Without any response so far, the URL is more likely wrong than the registry restarting.
                 if not (is_repeatable and self._has_responded) or time.monotonic() + pause_s > deadline_s:
                     raise

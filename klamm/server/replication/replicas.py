@@ -450,7 +450,7 @@ class Replicas(ReplicaIndex):
         actual = self.moves.reported_target(*key) or self._log_dirs.directory_id_of(*key)
         registered = registration.directory(self._node_id)
         if key in self._log_dirs.in_doubt and self._log_dirs.online_directory(registered) is not None:
-            # The controller must not elect this replica. LOST_DIR would let an out-of-sync replica take over.
+            # The controller must not elect this replica. LOST_DIR would say that its records are gone.
             actual = self._log_dirs.offline_id()
         if actual is not None and actual != registered:
             if registered == LOST_DIR:
