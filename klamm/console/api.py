@@ -145,7 +145,8 @@ class ConsoleApi:
                 return refusal
             if request.method == "POST":
                 operation = self._polling.get(path) or partial(self._change, self._changes[path])
-                return self._steps.begin(_or_error(_json(partial(self._with_body, operation), query_of(request))))
+                work = _json(partial(self._with_body, operation), query_of(request))
+                return self._steps.begin(_or_error(work, is_change=path in self._changes))
             if path in self._streams:
                 return self._steps.begin(_or_error(self._stream(request)))
             if path == "/api/export":
@@ -232,11 +233,11 @@ class ConsoleApi:
         )
 
 
-def _or_error(work: Work[Response]) -> Work[Response]:
+def _or_error(work: Work[Response], *, is_change: bool = False) -> Work[Response]:
     try:
         return (yield from work)
     except (ConsoleError, KafkaError) as error:
-        shown = for_page(without_frames(error))
+        shown = for_page(without_frames(error), is_change=is_change)
         status, body = shown.status, shown.body
     except UnicodeEncodeError:  # JSON can contain a lone surrogate
         status, body = 400, {"error": "the request contains a string that is not valid Unicode"}

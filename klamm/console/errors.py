@@ -52,7 +52,7 @@ def require_complete(result: dict[str, Any], allowed: Allowed) -> dict[str, Any]
     return result
 
 
-def for_page(error: ConsoleError | KafkaError) -> ConsoleError:
+def for_page(error: ConsoleError | KafkaError, *, is_change: bool = False) -> ConsoleError:
     """Convert an error to a ConsoleError. A Kafka error without a message gets its code's default message."""
     if isinstance(error, ConsoleError):
         return error
@@ -62,6 +62,6 @@ def for_page(error: ConsoleError | KafkaError) -> ConsoleError:
         return ConsoleError(409, "the group has members: stop them first")
     info = errors.info(error.code)
     if error.code in _UNREACHED:
-        advice = "The page Brokers shows which one. If you have asked for a change, it may still take effect"
+        advice = "The page Brokers shows which one" + (". The change may still take effect" if is_change else "")
         return ConsoleError(503, f"a broker is not available ({error.message or info.message}; {info.name}). {advice}")
     return ConsoleError(_STATUSES.get(error.code, 409), f"{error.message or info.message} ({info.name})")

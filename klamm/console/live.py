@@ -40,7 +40,8 @@ def keep_up_to_date(cluster: Cluster, stream: EventStream, requests: list[Watche
                 try:
                     value = yield from watched.read()
                 except (ConsoleError, KafkaError) as error:
-                    value = for_page(error).body
+                    shown = for_page(error)
+                    value = shown.body | {"status": shown.status}
                 text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
                 if text != sent[number]:
                     sent[number] = text

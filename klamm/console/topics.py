@@ -225,6 +225,9 @@ class Topics:
             "last": last_ms,
             "internal": is_internal(topic.name),
             "compacted": config.is_compact,
+            "unread": sum((topic.name, index) in snapshot.unread for index in topic.partitions)
+            if snapshot.unread
+            else 0,
             "leaderless": sum(partition.leader < 0 for partition in partitions),
             "under_replicated": sum(len(partition.isr) < len(partition.replicas) for partition in partitions),
         }

@@ -196,6 +196,7 @@ def test_the_trend_of_a_lag() -> None:
         "steady": teeth,
         "falling behind": lambda second: teeth(second) + 50 * second,
         "catching up, about 30 s to go": lambda second: 7000 - 100 * second,
+        "catching up, about 1 min to go": lambda second: min(1300 + 6 * second, 1762 - 15 * second),  # after a turn
         "caught up": lambda second: max(100 - 10 * second, 0),
         "": lambda second: None if second == 36 else 100 * second,
     }

@@ -170,7 +170,7 @@ const checks = {
     await page.goto(`${root}group?id=gone`);
     await see(page, "0 members");
     await openMenu(page, "Change");
-    await destroy(page, button(page, "Forget read"), "Forget the offsets", ["committed", "gone"], [{ busy: 0, read: 0 }, { busy: 0 }]);
+    await destroy(page, button(page, "Delete offsets in read"), "Delete the offsets", ["committed", "gone"], [{ busy: 0, read: 0 }, { busy: 0 }]);
     await openMenu(page, "Change");
     await destroy(page, button(page, "Delete the group"), "Delete the group", ["committed", "gone"], [{ busy: 0 }, {}]);
   },
@@ -259,6 +259,11 @@ const checks = {
     await page.goBack();
     await see(page, "fed-paused");
     await see(page, "was not watching");
+    const long = `fed-${"STATE-STORE-".repeat(16)}`;
+    await witness("create", long);
+    await witness("produce", long, ["fed-visible"]);
+    const { x, width } = await page.getByText("fed-visible").boundingBox();
+    assert.ok(x + width < page.viewportSize().width, "a long topic name has pushed the value out of the window");
   },
   async "a live filter finds one early match in a flood"(page) {
     await witness("create", "flood");

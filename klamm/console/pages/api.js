@@ -6,7 +6,8 @@ import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "./ven
 export const url = (path) => new URL(`..${path}`, location.href).href;
 
 const JSON_TYPE = { "Content-Type": "application/json" };
-const NO_CONNECTION = "There is no connection to klamm. Check that it is running.";
+const UNAVAILABLE = 503;
+export const NO_CONNECTION = "There is no connection to klamm. Check that it is running.";
 const IN_DOUBT = "The connection to klamm failed before it answered, so this may or may not have been done. Check that before you try again.";
 
 export function query(parameters) {
@@ -130,18 +131,21 @@ const LATE_MS = 4000;
 
 // The present value of a path of the API, while the page is visible. Returns
 // - `value`, unless there is none yet or the cluster reports an error, and `at`, the time when it was last confirmed
-// - `problem`, the error; after a lost connection, `value` stays
+// - `problem`, the error; after a lost connection or while a broker is unavailable, `value` stays
 // - `isStale` if `value` may be out of date
 // - `reload`, which asks again at once.
 export function useLive(path, everyMs = 2000) {
   const [state, setState] = useState({});
   const [round, setRound] = useState(0);
   const isOff = isHidden.use();
+  const isUnavailable = useRef(false);
   const update = (changes) => setState((before) => ({ ...(before.path === path && before), path, ...changes }));
   const watched = api("live", { watch: allowingGaps(path), every: everyMs });
   useStream(isOff ? null : watched, (name, value) => {
-    if (name === "0") update(value.error ? { value: undefined, problem: value.error } : { value, problem: "" });
-    else if (name === "tick") update({ at: Date.now(), isStale: false });
+    if (name === "0") isUnavailable.current = value.status === UNAVAILABLE;
+    if (name === "0" && isUnavailable.current) update({ problem: value.error, isStale: true });
+    else if (name === "0") update(value.error ? { value: undefined, problem: value.error } : { value, problem: "" });
+    else if (name === "tick" && !isUnavailable.current) update({ at: Date.now(), isStale: false });
     else if (name === "error") update({ problem: value.error, isStale: true });
   }, { pauseMs: everyMs / 2, round });
   const current = state.path === path ? state : {};

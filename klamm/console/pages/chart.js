@@ -9,7 +9,8 @@ const HEIGHT = 44;
 // Samples come every 2 or 3 s. A longer silence, such as that of a hidden tab, breaks the line.
 const BREAK_MS = 8000;
 // Commits come every 5 s by default, so a lag saws up and down. A trend needs several such teeth.
-const TREND_MS = 30000;
+// The short period notices a turn, and the long one a slow change.
+const TRENDS_MS = [16000, 30000];
 const TREND_MIN_MS = 10000;
 
 // Returns `[time, value]` for each confirmation `at` of a value. An unknown value is null. Another `subject` starts anew.
@@ -31,24 +32,29 @@ function unbrokenRuns(samples) {
   return runs;
 }
 
-// Answers "is it catching up?". It compares the lowest and the highest lag of two successive periods, and finds a trend
-// only if both have moved the same way, so that the teeth of periodic commits do not count.
+// Returns the lag's change per millisecond. It compares the lowest and the highest lag of a period's two halves, and
+// finds a change only if both have moved the same way, so that the teeth of periodic commits do not count.
+function slopeOf(run, spanMs) {
+  const [now] = run.at(-1);
+  const recent = run.filter(([time]) => time >= now - spanMs);
+  const half = recent.length >> 1;
+  const [early, late] = [recent.slice(-2 * half, -half), recent.slice(-half)].map((part) => part.map(([, value]) => value));
+  const [low, high] = [Math.min, Math.max].map((edge) => edge(...late) - edge(...early));
+  const change = Math.sign(low) === Math.sign(high) ? (low + high) / 2 : 0;
+  const tooth = Math.min(...[early, late].map((values) => Math.max(...values) - Math.min(...values)));
+  return Math.abs(change) <= tooth / 2 ? 0 : change / (now - recent.at(-half - 1)[0]);
+}
+
+// Answers "is it catching up?".
 export function lagTrend(samples) {
   const run = unbrokenRuns(samples).at(-1);
   if (!run.length) return "";
   const [now, lag] = run.at(-1);
   if (lag === 0) return "caught up";
-  const span = Math.min(now - run[0][0], TREND_MS);
-  if (span < TREND_MIN_MS) return "";
-  const recent = run.filter(([time]) => time >= now - span);
-  const half = recent.length >> 1;
-  const [early, late] = [recent.slice(-2 * half, -half), recent.slice(-half)].map((part) => part.map(([, value]) => value));
-  const apart = now - recent.at(-half - 1)[0];
-  const [low, high] = [Math.min, Math.max].map((edge) => edge(...late) - edge(...early));
-  const change = Math.sign(low) === Math.sign(high) ? (low + high) / 2 : 0;
-  const tooth = Math.min(...[early, late].map((values) => Math.max(...values) - Math.min(...values)));
-  if (Math.abs(change) <= tooth / 2) return "steady";
-  return change > 0 ? "falling behind" : `catching up, about ${duration(Math.max((lag * apart) / -change, 1000))} to go`;
+  if (now - run[0][0] < TREND_MIN_MS) return "";
+  const slope = TRENDS_MS.map((spanMs) => slopeOf(run, spanMs)).find(Boolean);
+  if (!slope) return "steady";
+  return slope > 0 ? "falling behind" : `catching up, about ${duration(Math.max(lag / -slope, 1000))} to go`;
 }
 
 export function Chart({ title, verdict, samples, format = number }) {

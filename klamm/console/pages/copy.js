@@ -7,7 +7,7 @@ import { Check, Dialog, Problem, Warnings } from "./parts.js";
 import { html } from "./vendor/preact-htm.js";
 
 const PARTITIONERS = [
-  ["auto", "as the topic's records show"],
+  ["auto", "as the keys in the target topic show"],
   ["java", "Java, kafka-python, franz-go, KafkaJS and Confluent's KafkaJS mode"],
   ["librdkafka", "librdkafka, Confluent's Python, Go and .NET clients"],
   ["sarama", "sarama"],
@@ -97,7 +97,7 @@ function Report({ result }) {
   const count = `${plural(result.records, "committed record")} ${result.dry_run ? "would be sent" : "sent"}`;
   const problems = [...(result.dry_run ? result.findings.map((each) => each.text) : []), error];
   return html`${problems.map((text) => html`<${Problem} text=${text} />`)}<${Warnings} texts=${result.warnings} />
-    ${!(result.dry_run && error) && html`<p class=${result.dry_run || error ? "" : "done"} role="status">${count}, with the partitioner ${result.partitioner}.</p>`}
+    ${!(result.dry_run && error) && html`<p class=${result.dry_run || error ? "" : "done"} role="status">${count}. Partitioner: ${result.partitioner}.</p>`}
     ${result.unconfirmed > 0 && html`<p>${number(result.unconfirmed)} more may have been stored without a confirmation:
       ${" "}source offsets ${result.unconfirmed_offsets}.</p>`}
     ${unfinished.map((each) => html`<p>Partition ${each.partition} is still to do from offset ${each.next_offset}.

@@ -10,7 +10,16 @@ export function lagText({ lag, unknown_lags }) {
   return unknown_lags ? `at least ${number(lag)}` : number(lag);
 }
 
-export const assignedText = (assigned) => Object.entries(assigned).map(([topic, indexes]) => `${topic} ${indexes.join(", ")}`).join("; ");
+// A streams group has labels such as `standby of subtopology 0` for topics. Kafka Streams names its tasks 0_1.
+function partitionsText([topic, indexes]) {
+  const [, role, subtopology] = /^(.*)subtopology (.*)$/.exec(topic) || [];
+  return subtopology ? `${role}${indexes.map((index) => `${subtopology}_${index}`).join(", ")}` : `${topic} ${indexes.join(", ")}`;
+}
+
+export const assignedText = (assigned) => Object.entries(assigned).map(partitionsText).join("; ");
+
+// Marks a topic's figure that leaves out partitions.
+export const atLeast = ({ unread, partitions }, text) => (unread === partitions ? "?" : unread ? `≥ ${text}` : text);
 
 export const plural = (count, word) => `${number(count)} ${word}${count === 1 ? "" : "s"}`;
 

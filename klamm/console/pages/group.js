@@ -33,7 +33,7 @@ export function GroupPage({ parameters, cluster }) {
         <span>${group.type}</span>
         <span>${plural(group.members.length, "member")}</span>
         <span>lag ${lagText(group)}</span>
-        ${group.assignor && html`<span>${group.assignor}</span>`}
+        ${group.assignor && html`<span>${group.assignor} assignor</span>`}
         <span>coordinator ${group.coordinator}</span>`}
       </p>
       <${Chart} title="Lag" verdict=${!live.isStale && lagTrend(samples)} samples=${samples} />
@@ -48,9 +48,9 @@ export function GroupPage({ parameters, cluster }) {
 
 function Changes({ group: { id, topics }, reload }) {
   const restart = "A consumer that starts later begins where its auto.offset.reset says, so it skips or repeats records.";
-  return html`<div class="choices">${topics.map((topic) => html`<${Danger} title=${`Forget the offsets in ${topic}?`} button="Forget the offsets"
+  return html`<div class="choices">${topics.map((topic) => html`<${Danger} title=${`Delete the offsets in ${topic}?`} button="Delete the offsets"
       loses=${`Group ${id} loses its committed offsets in ${topic}. ${restart}`}
-      act=${() => send("/api/group/forget", { group: id, topic }).then(reload)}>Forget ${topic}<//>`)}</div>
+      act=${() => send("/api/group/forget", { group: id, topic }).then(reload)}>Delete offsets in ${topic}<//>`)}</div>
     <${Danger} title=${`Delete ${id}?`} button="Delete the group" loses=${`The group loses its committed offsets in ${plural(topics.length, "topic")}. ${restart}`}
       act=${() => send("/api/group/delete", { group: id }).then(() => go(address("groups")))}>Delete the group<//>`;
 }

@@ -1,6 +1,6 @@
 // Parts that all pages share.
 
-import { change, go } from "./api.js";
+import { change, go, NO_CONNECTION } from "./api.js";
 import { ago, exactTime, number, time } from "./format.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "./vendor/preact-htm.js";
 
@@ -29,7 +29,8 @@ export const Warnings = ({ texts, title }) =>
 // Marks a result of `useLive` that is missing, incomplete or out of date.
 export function Status({ of: { value, problem, isStale, at } }) {
   const since = value && at ? `What you see is from ${time(at).slice(0, -4)}.` : "";
-  return html`<${Problem} text=${problem && `${problem}${since && ` ${since}`}`} />
+  const cause = problem === NO_CONNECTION ? "" : problem; // the page's banner says that
+  return html`<${Problem} text=${problem && `${cause} ${since}`.trim()} />
     ${isStale && !problem && html`<${Warnings} texts=${[`The cluster is slow to answer, perhaps because a broker has failed. ${since}`]} />`}
     <${Warnings} title="Incomplete" texts=${value?.incomplete} />`;
 }

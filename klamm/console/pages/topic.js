@@ -2,7 +2,7 @@
 
 import { address, api, change, go, send, useLive } from "./api.js";
 import { Chart, useSamples } from "./chart.js";
-import { number, plural, rate, size } from "./format.js";
+import { atLeast, duration, number, plural, rate, size } from "./format.js";
 import { Act, confirm, Danger, Discard, Form, Outcome, Submit, useForm } from "./forms.js";
 import { GroupTable } from "./groups.js";
 import { Ago, Empty, Menu, offsetOf, Pager, Search, Status, Tabs } from "./parts.js";
@@ -36,8 +36,8 @@ export function TopicPage({ parameters, cluster }) {
     <div class="summary">
       <p class="facts">${topic && html`
         <span>${plural(topic.partitions, "partition")}</span>
-        <span title="Computed from offsets, so it includes transaction markers and records removed by compaction">${plural(topic.records, "record")}</span>
-        <span>${size(topic.size)}</span>
+        <span title="Computed from offsets, so it includes transaction markers and records removed by compaction">${topic.unread ? `${atLeast(topic, number(topic.records))} records` : plural(topic.records, "record")}</span>
+        <span title="It includes deleted records until their whole segment is removed">${atLeast(topic, size(topic.size))} stored</span>
         ${topic.records > 0 && html`<span>last record <${Ago} ms=${topic.last} /></span>`}`}
       </p>
       <${Chart} title="Records/s" verdict=${rate(topic?.rate)} samples=${samples} format=${rate} />
@@ -127,11 +127,13 @@ function Setting({ topic, row, reload }) {
     form.set({ isDefault });
     form.submit();
   };
+  const isLongTime = row.name.endsWith(".ms") && /^[1-9]\d{3,13}$/.test(form.draft.text);
   return html`<tr>
     <td class=${row.own ? "own" : ""}><code>${row.name}</code><small>${row.documentation}</small></td>
     <td><${Form} form=${form} class="inline" onSubmit=${() => save(false)} onKeyDown=${(event) => event.key === "Escape" && form.discard()}>
       <input aria-label=${row.name} ...${form.field("text")} />
       ${form.edits ? html`<${Submit} form=${form}>Save<//><${Discard} form=${form} />` : row.own && html`<${Act} onClick=${() => save(true)}>Use the default<//>`}
+      ${isLongTime && html`<small>${duration(Number(form.draft.text))}</small>`}
       <${Outcome} form=${form} />
     <//></td>
   </tr>`;

@@ -1,7 +1,7 @@
 // All topics, with their rates.
 
 import { address, api, change, go, send, useLive } from "./api.js";
-import { number, rate, size } from "./format.js";
+import { atLeast, number, rate, size } from "./format.js";
 import { Discard, Form, Outcome, Submit, useForm } from "./forms.js";
 import { Observations } from "./observations.js";
 import { Ago, Check, CopyAs, Dialog, Empty, Link, offsetOf, Pager, Search, Sortable, Sparkline, Status } from "./parts.js";
@@ -77,8 +77,8 @@ const Row = ({ topic, rates }) => html`<tr>
     html`<span class="tag bad">${topic.under_replicated} under-replicated</span>`}
   </td>
   <td class="number narrow-hidden">${number(topic.partitions)}</td>
-  <td class="number">${number(topic.records)}</td>
-  <td class="number narrow-hidden">${size(topic.size)}</td>
+  <td class="number">${atLeast(topic, number(topic.records))}</td>
+  <td class="number narrow-hidden">${atLeast(topic, size(topic.size))}</td>
   <td class="number">${rate(topic.rate)}</td>
   <td class="narrow-hidden"><${Sparkline} values=${rates} /></td>
   <td>${topic.records ? html`<${Ago} ms=${topic.last} />` : "–"}</td>
