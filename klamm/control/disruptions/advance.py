@@ -16,7 +16,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.call import ControlCall
-from klamm.control.catching_up import scopes
+from klamm.control.catching_up import finders
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.disruptions import group_timers
 from klamm.control.disruptions.replicas import LeaderPosition, PartitionKey, await_followers, positions
@@ -62,7 +62,7 @@ async def advance(call: ControlCall, *, by: int) -> results.Advanced:
     await call.retry(partial(_check_leaders, call))
     if call.cluster.disturbed and not call.cluster.has_quorum():
         call.warnings.append("advance does not age the sessions and locks that paused or isolated brokers still hold")
-    await catch_up(call, scopes.all_available)
+    await catch_up(call, finders.all_available)
     await _next_millisecond(call)  # lets brokers notice connections that clients have just closed
     await call.retry(lambda: call.run_on_brokers(group_timers.check_known, by))
     begun_ms, members, logs = call.cluster.clock.time_ms(), await _members(call), await positions(call)

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.call import ControlCall
-from klamm.control.catching_up import scopes
+from klamm.control.catching_up import finders
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.disruptions.advance import cleaner_of
 from klamm.control.disruptions.replicas import await_followers, positions
@@ -27,7 +27,7 @@ _READ_BYTES: Final = 65536
 
 async def compact(call: ControlCall, *, topic: str) -> results.Compacted:
     await call.require_all_brokers(includes_stopped=True)
-    await catch_up(call, scopes.of_topic(topic))
+    await catch_up(call, finders.of_topic(topic))
     count = max(await call.run_on_brokers(_check_topic, topic))
 
     async def committed_ends() -> dict[int, int]:

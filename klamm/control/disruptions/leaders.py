@@ -9,7 +9,7 @@ from klamm.client import topics
 from klamm.client.elections import PREFERRED, elect_leaders
 from klamm.client.routing import NoSuchPartition
 from klamm.control.call import ControlCall
-from klamm.control.catching_up import scopes
+from klamm.control.catching_up import finders
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.engine_interface import Placement
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
@@ -47,7 +47,7 @@ async def move(
     if replicas[0] in call.cluster.nodes:
         await call.retry(lambda: call.run_on(call.node(replicas[0]), check_loaded))
     if topic is None:  # a new coordinator lists nothing until its followers have confirmed what it has loaded
-        await catch_up(call, scopes.of_topic(*moved))
+        await catch_up(call, finders.of_topic(*moved))
     return {"leader": replicas[0]}
 
 

@@ -113,11 +113,11 @@ async def _catch_up(call: ControlCall) -> list[str]:
 
     They are not warnings of the control, because the pytest plugin also takes a report before each reset.
     """
-    from klamm.control.catching_up import scopes
+    from klamm.control.catching_up import finders
     from klamm.control.catching_up.barrier import catch_up
 
     waiting = call.cluster.new_call(_CATCH_UP_SHARE * call.timeout_s)
-    await catch_up(waiting, scopes.all_available)
+    await catch_up(waiting, finders.all_available)
     return waiting.warnings
 
 

@@ -11,7 +11,7 @@ import contextlib
 from typing import TYPE_CHECKING, Final
 
 from klamm.client.offsets import LATEST, list_offsets
-from klamm.control.catching_up import scopes
+from klamm.control.catching_up import finders
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
@@ -122,7 +122,7 @@ async def _arrived_since(call: ControlCall, check: AbsenceCheck) -> list[results
     from klamm.control.topic_data.records import records_after
 
     if not call.cluster.unavailable_ids:  # catching up could wait for an election, and the test is over
-        await catch_up(call, scopes.of_topic(check.topic, check.partition))
+        await catch_up(call, finders.of_topic(check.topic, check.partition))
     return await call.run_on_any_broker(records_after, check)
 
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client.reading import BULK_STEP, Consumed, Reader
 from klamm.client.routing import find_topic
 from klamm.control.call import ControlCall
-from klamm.control.catching_up import scopes
+from klamm.control.catching_up import finders
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
@@ -93,7 +93,7 @@ async def records(
             raise NotYet(reason, {"topic": topic, "records": total})
         return [row for _, of_partition in sorted(matching.items()) for row in of_partition]
 
-    await catch_up(call, scopes.of_topic(topic, partition))
+    await catch_up(call, finders.of_topic(topic, partition))
     try:
         found = await call.retry(attempt)
     except TimeoutError:

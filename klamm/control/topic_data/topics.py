@@ -13,7 +13,7 @@ from klamm.client import configs, offsets, topics
 from klamm.client.routing import NoSuchPartition, partitions_of
 from klamm.control import results
 from klamm.control.call import ControlCall
-from klamm.control.catching_up import scopes
+from klamm.control.catching_up import finders
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.names import are_siblings, suggestion
@@ -94,7 +94,7 @@ async def delete_topic(call: ControlCall, *, topic: str) -> results.DeletedTopic
 async def delete_records(
     call: ControlCall, *, topic: str, partition: int | None, before: int | None
 ) -> results.LogStarts:
-    await catch_up(call, scopes.of_topic(topic, partition))
+    await catch_up(call, finders.of_topic(topic, partition))
     await call.retry(lambda: call.run_on_any_broker(check_not_internal, topic))
     starts = await call.retry(lambda: call.run_on_any_broker(_delete_records, topic, partition, before))
     return {

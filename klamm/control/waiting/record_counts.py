@@ -9,7 +9,7 @@ from klamm.client.completeness import partition_names
 from klamm.client.routing import find_topic
 from klamm.control import results
 from klamm.control.call import ControlCall
-from klamm.control.catching_up import scopes
+from klamm.control.catching_up import finders
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.existence import topic_names
@@ -69,7 +69,7 @@ async def check_max_records(
     limits, counted = _Limits(topic, index, least, most), _Counted()
     if during_ms:
         counted = await _hold(call, limits, during_ms)
-    unreplicated = await catch_up(call, scopes.of_topic(topic, index))
+    unreplicated = await catch_up(call, finders.of_topic(topic, index))
     counted = await _count_within(call, limits, counted)
     if counted.topic_id:
         has_doubt = await _warn_of_hidden_records(call, limits, list(counted.positions), unreplicated)

@@ -17,7 +17,7 @@ from klamm.client.completeness import partition_names
 from klamm.client.share_progress import finished_offsets
 from klamm.control import results
 from klamm.control.call import ControlCall
-from klamm.control.catching_up import scopes
+from klamm.control.catching_up import finders
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.disruptions.groups import check_stable, epoch_of, group_of, on_coordinator
 from klamm.control.engine_interface import PartitionReader
@@ -80,7 +80,7 @@ async def wait(
     if topic is not None and max_records is not None and given <= {*_OF_RECORDS, "max_records", "during"}:
         return await check_max_records(call, topic, partition, records or 0, max_records, during)
     if topic is not None and given <= _OF_RECORDS:
-        await catch_up(call, scopes.of_topic(topic, partition))
+        await catch_up(call, finders.of_topic(topic, partition))
         state = await wait_for_records(call, topic, partition, 1 if records is None else records)
         if records == 0 and state["records"]:
             way_out = "To assert that there is none, pass max_records=0"
@@ -399,8 +399,8 @@ async def catch_up_with_group(call: ControlCall, group_id: str, topic: str | Non
                 raise
             return set()
 
-    records = read_by_group if topic is None else scopes.of_topic(topic, index)
-    await catch_up(call, scopes.of_coordinator(group_id), records)
+    records = read_by_group if topic is None else finders.of_topic(topic, index)
+    await catch_up(call, finders.of_coordinator(group_id), records)
 
 
 class _CaughtUp(NamedTuple):
