@@ -1,7 +1,7 @@
 """The kinds of mistakes that klamm recognizes, and the one way to go on in spite of one.
 
 A judge returns a `Finding` if it has evidence of a mistake that klamm cannot put right. The caller passes all findings
-to `Allowed.enforce` before it changes anything.
+to `Allowed.enforce` before it changes anything. A control adds them to `call.findings` instead.
 """
 
 from __future__ import annotations
@@ -12,8 +12,10 @@ from typing import Final
 
 from klamm.tuples import NamedTuple
 
-_STOPS: Final = True
-_WARNS: Final = False
+_STOPS: Final = "stops"
+_WARNS: Final = "warns"
+_HINTS: Final = "hints"
+"""A warning that correct tests are known to get, so that a filter for `KlammWarning` does not make it an error."""
 
 
 class Kind(Enum):
@@ -43,8 +45,56 @@ class Kind(Enum):
     PUBLIC_PASSWORDS = _STOPS, "Other machines could log in with the passwords that the manual publishes."
     MISSING_PROTECTION = _STOPS, "A setting asks for an authorizer or a policy that klamm cannot run."
 
-    def __init__(self, stops: bool, meaning: str) -> None:
-        self.stops, self.meaning = stops, meaning
+    # Checks of a test
+    MISTYPED_TOPIC = _WARNS, "A checked topic is missing, and its name is a typo for another."
+    RELATED_TOPIC = _HINTS, "A checked topic is missing or empty, and one with a related name has records."
+    MISTYPED_NAME = _WARNS, "`events` or `requests` has found nothing for a name that is a typo for another."
+    MISSING_GROUP = _WARNS, "A group has no members only because it does not exist."
+    ABSENT_MEMBER = _WARNS, "A static member counts for a wait, although it is not connected."
+    ZERO_MINIMUM = _WARNS, "`wait` has `records=0`, which any topic satisfies, and the topic has records."
+    HIDDEN_RECORDS = _WARNS, "A transaction or a follower holds back records that `max_records` could not count."
+    EARLY_CHECK = _HINTS, "A record has arrived after a check for absence, but was created before it."
+    WRONG_INPUT = _WARNS, "A group has no lag because it reads an empty topic whose name is a typo for another."
+    UNREAD_INPUT = _HINTS, "A group has no lag, but nobody has read what the test has produced."
+    SKIPPED_INPUT = _WARNS, "A group has no lag because it has started at the end, and nobody has read the records."
+    MAYBE_SKIPPED_INPUT = _HINTS, "A group has started at the end, and only another client has read the records."
+    UNASSIGNED_PARTITIONS = _WARNS, "A wait for lag has left out partitions that no consumer of the group has read."
+    DROPPED_RECORD = _HINTS, "A share group has no lag because a record has run out of delivery attempts."
+    ALWAYS_TRUE = _WARNS, "`where` matches every record."
+    BLIND_FILTER = _WARNS, "`where` cannot match some or all of the topic's records."
+    MAYBE_BLIND_FILTER = _HINTS, "An empty result of `where` may come from a mistake in the filter."
+    STALE_RESULT = _WARNS, "A control could not wait for all writes and commits that clients have been told of."
+    PARTIAL_LIST = _WARNS, "`requests` or `settlements` lacks some entries."
+    LOST_BEGINNING = _HINTS, "`events`, or an application's `output`, has lost its beginning."
+
+    # Arguments of a control
+    TIME_UNIT = _WARNS, "A time seems to be in seconds instead of milliseconds."
+    DURATION_UNIT = _HINTS, "A duration seems to have another unit, as in `timeout=5000`."
+    CHANGED_VALUE = _WARNS, "A consumer may get something else than the value or timestamp that `produce` was given."
+    SCHEMA_NOTE = _HINTS, "A schema file refers to a schema that has no file, so klamm has used the registry's."
+    FOREIGN_HANDLE = _HINTS, "A fault rule or a snapshot belongs to another cluster."
+
+    # Failures and fault rules
+    UNUSED_RULE = _STOPS, "A test's fault rule was never applied, or its control has failed."
+    UNUSED_SHARED_RULE = _WARNS, "A fault rule was never applied, but may be meant for other tests, or to stay unused."
+    CAUGHT_RULE = _HINTS, "A test has caught the error of an unused fault rule."
+    UNNOTICED_CORRUPTION = _HINTS, "A consumer has read past a `corrupt` batch, because it checks no CRC."
+    PARTIAL_EFFECT = _WARNS, "A control has had no effect on a part of the cluster, such as a paused broker."
+    PARTIAL_COMMIT = _WARNS, "`end_transaction` has committed for a producer that is still connected."
+    LOST_REPLICAS = _HINTS, "`pause` or `isolate` leaves a partition without a leader, or too few in-sync replicas."
+    ENDED_FAILURE = _HINTS, "`reset` or `restore` has ended a failure that was set up outside the test."
+    NOT_RECOVERED = _HINTS, "The end of a test could not undo one of its failures."
+    UNCLEAN_STOP = _WARNS, "A node did not stop in time, and was killed."
+
+    # Applications and test runners
+    DOUBTFUL_SHUTDOWN = _WARNS, "An application may have failed while it was running or stopping."
+    LEFT_GROUP = _HINTS, "An application has kept running after some consumer had left its group."
+    EARLIER_CRASH = _WARNS, "A test has passed without a shared application, which has crashed in an earlier test."
+    HIDDEN_FAILURE = _WARNS, "A check or a test has failed, but another exception or a skip hides that."
+
+    def __init__(self, effect: str, meaning: str) -> None:
+        self.effect, self.meaning = effect, meaning
+        self.stops, self.is_hint = effect == _STOPS, effect == _HINTS
 
     def __str__(self) -> str:
         """Return the name that users write, such as `foreign-schema`."""

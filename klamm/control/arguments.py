@@ -15,6 +15,7 @@ from typing import Any, Final, get_args
 from klamm.control.declarations import GroupType, KeptKind, NodeAction, TransactionState
 from klamm.control.errors import BAD_ARGUMENT, ControlError
 from klamm.control.units import doubt_about_seconds, refusal_of_during
+from klamm.findings import Finding, Kind
 from klamm.system.durations import DURATIONS, parse_duration_ms
 
 _INT_MAX: Final = (1 << 63) - 1
@@ -53,20 +54,17 @@ def checked_arguments(
     return arguments
 
 
-def doubts_about_times(parameters: Sequence[inspect.Parameter], given: Mapping[str, Any]) -> list[str]:
-    """Return a warning for each argument that takes milliseconds since the epoch, and seems to have seconds."""
-    names = [each.name for each in parameters if each.annotation in ("Timestamp | None", "Instant | None")]
-    if not given.keys() & names:
-        return []
-    from klamm.schemas.record_json import doubt_about_unit
+def judge_units(control: str, parameters: Sequence[inspect.Parameter], given: Mapping[str, Any]) -> list[Finding]:
+    """Find the times that seem to be in seconds, and the durations that seem to be in milliseconds."""
+    doubts = []
+    for name, annotation in [*((each.name, each.annotation) for each in parameters), ("timeout", "Duration")]:
+        if name in given and annotation.startswith(("Timestamp", "Instant")):
+            from klamm.schemas.record_json import doubt_about_unit
 
-    return [doubt for name in names if (doubt := doubt_about_unit(name, given.get(name)))]
-
-
-def hints_about_units(parameters: Sequence[inspect.Parameter], arguments: Mapping[str, Any]) -> list[str]:
-    """Return a hint for each duration that is in seconds, and seems to have milliseconds."""
-    names = ["timeout", *(each.name for each in parameters if each.annotation.startswith("Duration"))]
-    return [doubt for name in names if (doubt := doubt_about_seconds(name, arguments.get(name)))]
+            doubts.append((Kind.TIME_UNIT, doubt_about_unit(name, given[name])))
+        elif name in given and annotation.startswith("Duration"):
+            doubts.append((Kind.DURATION_UNIT, doubt_about_seconds(name, given[name])))
+    return [Finding(kind, f"{control}: {doubt}") for kind, doubt in doubts if doubt]
 
 
 def _duration(name: str, value: object) -> int:

@@ -30,6 +30,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Literal, ParamSpec, Protocol, TypeAlias, TypeVar, overload
 
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.findings import Finding, Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
@@ -364,8 +365,8 @@ class ControlledCluster:
 class ControlCall:
     """One running call of a control: its deadline, and methods to run functions inside the nodes.
 
-    `missing` is the reason why the call is still waiting. It becomes the message if the call times out. `warnings` and
-    `hints` are passed on to the caller if the call succeeds. A hint is a warning that a correct test can get too.
+    `missing` is the reason why the call is still waiting. It becomes the message if the call times out. `findings`
+    are passed on to the caller if the call succeeds.
     """
 
     def __init__(self, cluster: ControlledCluster, timeout_s: float) -> None:
@@ -376,11 +377,13 @@ class ControlCall:
         self.missing: NotYet | None = None
         self.silence = "the nodes did not respond"
         """The reason for a timeout if nothing is `missing`."""
-        self.warnings: list[str] = []
-        self.hints: list[str] = []
+        self.findings: list[Finding] = []
         self.hard_limit: asyncio.Timeout | None = None
         """Cancels the call if a step runs far beyond the deadline. `dispatch.py` sets it."""
         self._retry_depth = 0
+
+    def add_finding(self, kind: Kind, text: str) -> None:
+        self.findings.append(Finding(kind, text))
 
     def lengthen_default_timeout(self, time_s: float) -> None:
         """Add to the timeout for an unusually large task, unless the user has chosen the timeout."""

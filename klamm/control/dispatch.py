@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from klamm.control.arguments import checked_arguments, doubts_about_times, duration_ms, hints_about_units
+from klamm.control.arguments import checked_arguments, duration_ms, judge_units
 from klamm.control.declarations import CONTROLS, RuleKeys
 from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError, ControlTimeoutError, Warned
 from klamm.control.tracking.ledger import Ledger
@@ -78,8 +78,7 @@ async def run_control(
         add_control(cluster, name, given)
     call = cluster.new_call(timeout_s)
     call.has_default_timeout = arguments.get("timeout") is None
-    call.warnings += [f"{name}: {doubt}" for doubt in doubts_about_times(CONTROLS[name].parameters, given)]
-    call.hints += [f"{name}: {doubt}" for doubt in hints_about_units(CONTROLS[name].parameters, arguments)]
+    call.findings += judge_units(name, CONTROLS[name].parameters, arguments)
     try:
         result = await _run(call, name, partial(function, **checked))
     except ControlError as error:
@@ -94,7 +93,7 @@ async def run_control(
         cluster.singleton(Timeline).ended.clear()
     elif name == "note" and "topic" in given:
         await _remember_failure(cluster, began_ms)
-    return Warned(result, call.warnings, call.hints) if call.warnings or call.hints else result
+    return Warned(result, list(dict.fromkeys(call.findings))) if call.findings else result
 
 
 async def _remember_failure(cluster: ControlledCluster, began_ms: int) -> None:

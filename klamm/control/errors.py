@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from klamm.findings import Finding
 from klamm.tuples import NamedTuple
 
 BAD_ARGUMENT: Final = 400
@@ -29,14 +30,15 @@ class KlammWarning(UserWarning):
         ```
     """
 
+    kind = ""
+    """The kind of finding, such as "unread-input"."""
+
 
 class Warned(NamedTuple):
-    """A control's result with the warnings for its caller. `Cluster` and the control port pass them on separately."""
+    """A control's result with the findings for its caller. `Cluster` and the control port pass them on separately."""
 
     result: Any
-    warnings: list[str]
-    hints: list[str]
-    """The warnings that a correct test can get too. A filter for `KlammWarning` does not make them errors."""
+    findings: list[Finding]
 
 
 class ClusterError(RuntimeError):

@@ -136,7 +136,9 @@ class ControlPort:
             result = await run_control(self._cluster, name, _arguments(request))
             if isinstance(result, Warned):
                 response = await self._response(name, result.result)
-                return response._replace(headers=[(WARNINGS_HEADER, json.dumps(result.warnings + result.hints))])
+                return response._replace(
+                    headers=[(WARNINGS_HEADER, json.dumps([each.text for each in result.findings]))]
+                )
             return await self._response(name, result)
         except ControlError as error:
             return _error(error)

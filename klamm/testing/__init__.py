@@ -92,7 +92,7 @@ class Watcher:
     def inspected(self, cluster: Cluster, rule_ids: list[int]) -> None:
         """Note that the test has got the hits of these rules."""
 
-    def warns_if_passed(self, failure: str, *, may_raise: bool) -> bool:
+    def warns_if_passed(self, finding: Finding) -> bool:
         """Return whether this watcher warns of a failed check if the current test passes. See `warn_if_caught`."""
         return False
 
@@ -121,6 +121,7 @@ if TYPE_CHECKING:
 
     from klamm.control.errors import ApplicationError, KlammWarning
     from klamm.control.results import Record
+    from klamm.findings import Finding
     from klamm.schemas.record_json import DecodedRecord
     from klamm.testing.applications.application import Application
     from klamm.testing.applications.launches import Launch

@@ -500,11 +500,8 @@ class Cluster(Controls["testing.Fault"]):
         if isinstance(result, Warned):
             from klamm.testing.doubts import show, warn
 
-            for text in result.hints:
-                if has_failed:
-                    show(text)
-                else:
-                    warn(text, may_raise=False)
+            for finding in result.findings:
+                (show if has_failed else warn)(*finding)
 
     def _stop_nodes(self) -> None:
         try:
@@ -752,10 +749,8 @@ class Cluster(Controls["testing.Fault"]):
             return result
         from klamm.testing.doubts import warn
 
-        for text in result.warnings:
-            warn(text)
-        for text in result.hints:
-            warn(text, may_raise=False)
+        for finding in result.findings:
+            warn(*finding)
         return result.result
 
     def _register_file(self, subject: str, path: str) -> int:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.declarations import CONTROLS
 from klamm.control.errors import ClusterError
+from klamm.findings import Kind
 from klamm.launch.node import NodeInfo, NodeInProcess, NodeRunner
 from klamm.launch.plan import ClusterPlan, NodePlan, nodes_in, plan_cluster
 from klamm.launch.ports import Ports
@@ -404,7 +405,7 @@ def _warn_of_kill(what: str, limit_s: float) -> None:
     from klamm.testing.doubts import warn
 
     way_out = "A clean stop needs a quorum of controllers. On a slow machine, raise start_timeout"
-    warn(f"{what} did not stop cleanly within {limit_s:g} s, and was killed. {way_out}")
+    warn(Kind.UNCLEAN_STOP, f"{what} did not stop cleanly within {limit_s:g} s, and was killed. {way_out}")
 
 
 def _timed_out(what: str, timeout_s: float, state: str) -> ClusterError:

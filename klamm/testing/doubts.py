@@ -8,36 +8,42 @@ from types import FrameType
 
 from klamm import testing
 from klamm.control.errors import KlammWarning
+from klamm.findings import Finding, Kind
 
 
-def warn(text: str, *, may_raise: bool = True) -> None:
+def warn(kind: Kind, text: str) -> None:
     """Issue a `KlammWarning` for the line of the test that has called klamm.
 
     A general filter such as `-W error` only shows it, because the test may be correct, and must then keep passing.
-    If `may_raise` is false, it is a hint: even a filter for `KlammWarning` only shows it. With
-    `KLAMM_FAIL_ON_WARNINGS`, both kinds are raised.
+    Even a filter for `KlammWarning` only shows a hint. With `KLAMM_FAIL_ON_WARNINGS`, every kind is raised.
     """
     __tracebackhide__ = True
     if testing.hook.fails_on_warnings() and not _is_expected(text):
-        raise KlammWarning(text)
-    _issue(text, may_raise=may_raise)
+        raise _warning(kind, text)
+    _issue(_warning(kind, text), may_raise=not kind.is_hint)
 
 
-def show(text: str) -> None:
+def show(kind: Kind, text: str) -> None:
     """Issue a warning that never raises, because another exception is on its way, which it must not replace."""
     __tracebackhide__ = True
-    _issue(text, may_raise=False)
+    _issue(_warning(kind, text), may_raise=False)
 
 
-def _issue(text: str, *, may_raise: bool) -> None:
+def _warning(kind: Kind, text: str) -> KlammWarning:
+    warning = KlammWarning(text)
+    warning.kind = str(kind)
+    return warning
+
+
+def _issue(warning: KlammWarning, *, may_raise: bool) -> None:
     __tracebackhide__ = True
     frame: FrameType = sys._getframe()
     level = 1
     while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("klamm."):
         frame, level = frame.f_back, level + 1
     try:
-        warnings.warn(text, KlammWarning, stacklevel=level)
-    except KlammWarning as warning:
+        warnings.warn(warning, stacklevel=level)
+    except KlammWarning:
         is_error = any(action == "error" and category is KlammWarning for action, _, category, _, _ in warnings.filters)
         if is_error and may_raise:
             raise
@@ -53,13 +59,12 @@ def _is_expected(text: str) -> bool:
     return False
 
 
-def warn_if_caught(failure: str, *, may_be_expected: bool = False) -> None:
+def warn_if_caught(kind: Kind, text: str) -> None:
     """Warn of a failed check in case the test catches the exception that carries it, and passes.
 
-    It is no failure, because a correct test can leave a block early, for example with a cancelled task. If the test
-    may expect this very failure, no filter turns the warning into an error. Without the pytest plugin, the test's
-    outcome is unknown, so this warns at once.
+    It is no failure, because a correct test can leave a block early, for example with a cancelled task. Without the
+    pytest plugin, the test's outcome is unknown, so this warns at once.
     """
     __tracebackhide__ = True
-    if not any(watcher.warns_if_passed(failure, may_raise=not may_be_expected) for watcher in testing.hook.watchers):
-        show(failure)
+    if not any(watcher.warns_if_passed(Finding(kind, text)) for watcher in testing.hook.watchers):
+        show(kind, text)

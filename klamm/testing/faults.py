@@ -7,6 +7,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Self
 
 from klamm.control.errors import ClusterError
+from klamm.findings import Kind
 from klamm.testing.doubts import warn_if_caught
 from klamm.testing.threads import in_background
 
@@ -75,10 +76,10 @@ class Fault:
             if not (failure := self.failure()):
                 return
             if error is None:
-                warn_if_caught(f"a check has failed, even if the test passes: {failure}", may_be_expected=True)
+                warn_if_caught(Kind.CAUGHT_RULE, f"a check has failed, even if the test passes: {failure}")
                 raise AssertionError(failure)
             error.add_note(failure)
-            warn_if_caught(f"{failure}. Its block has raised {error!r}")
+            warn_if_caught(Kind.HIDDEN_FAILURE, f"{failure}. Its block has raised {error!r}")
 
     async def __aenter__(self) -> Self:
         return self.__enter__()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from klamm.findings import Kind
 from klamm.testing.doubts import warn
 from klamm.testing.faults import Fault
 
@@ -26,5 +27,5 @@ def plain_argument(cluster: object, control: str, value: Any) -> Any:
         return value
     if not is_own:
         text = f"{control}: this {kind} belongs to another cluster, so it stands for this cluster's {kind} {number}"
-        warn(text, may_raise=False)
+        warn(Kind.FOREIGN_HANDLE, text)
     return number if isinstance(value, Fault) else dict(value)

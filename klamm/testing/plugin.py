@@ -22,6 +22,7 @@ import pytest
 from klamm import testing
 
 if TYPE_CHECKING:
+    from klamm.findings import Finding
     from klamm.testing.applications.application import Application
     from klamm.testing.cluster import Cluster
     from klamm.testing.faults import Fault
@@ -266,8 +267,8 @@ class _Watcher(testing.Watcher):
         """Whether the current test is over, so that only its teardown can still fail."""
         self._failures: list[str] = []
         """The failed checks that the current test has not seen."""
-        self._doubts: dict[str, bool] = {}
-        """The failed checks that the current test may have caught, each with whether its warning may be an error."""
+        self._doubts: dict[Finding, None] = {}
+        """The failed checks that the current test may have caught."""
         self._is_in_test = self._has_passed = False
         self._fixture: Any = None
         """The definition of the fixture that is being set up."""
@@ -313,9 +314,9 @@ class _Watcher(testing.Watcher):
         if cluster in self._rules:
             self._rules[cluster].inspected(rule_ids)
 
-    def warns_if_passed(self, failure: str, *, may_raise: bool) -> bool:
+    def warns_if_passed(self, finding: Finding) -> bool:
         if self._is_in_test:
-            self._doubts[failure] = may_raise
+            self._doubts[finding] = None
         return self._is_in_test
 
     def launched(self, application: Application) -> None:
@@ -397,12 +398,13 @@ class _Watcher(testing.Watcher):
         """Undo the pauses, isolations and expired certificates of a shared fixture, or with None those of the test."""
         for cluster in list(self._running):
             from klamm.control.disruptions.recovery import end_failures
+            from klamm.findings import Kind
             from klamm.testing.doubts import warn
 
             try:
                 cluster._control("report", end_failures, since=fixture_began_ms)  # `report` stays out of the timeline
             except TimeoutError as error:
-                warn(f"the cluster has not recovered from a pause or an isolation: {error}", may_raise=False)
+                warn(Kind.NOT_RECOVERED, f"the cluster has not recovered from a pause or an isolation: {error}")
             except testing.ClusterError:  # it has stopped, or belongs to another process
                 pass
 
@@ -418,10 +420,12 @@ class _Watcher(testing.Watcher):
 
     def _warn_of_late_checks(self) -> None:
         """Warn of the failed checks that a passed test has caught, or that belong to its teardown."""
-        for text, may_raise in (self._doubts | dict.fromkeys(self._failures, True)).items():
+        if self._doubts or self._failures:
+            from klamm.findings import Kind
             from klamm.testing.doubts import warn
 
-            warn(text, may_raise=may_raise)
+            for kind, text in [*self._doubts, *((Kind.UNUSED_SHARED_RULE, text) for text in self._failures)]:
+                warn(kind, text)
 
     def pytest_runtest_logstart(self) -> None:
         self._reports, self._failures, self._doubts, self.skip_reason = [], [], {}, ""
@@ -519,6 +523,7 @@ def _uses(item: pytest.Item, fixturedef: Any) -> bool:
 def _failure_before_skip(error: BaseException) -> BaseException | None:
     """Return the exception that a test was raising when it was skipped, for example in a `finally` block."""
     from klamm.control.errors import NOT_OFFERED, ApplicationError, ClusterError
+    from klamm.findings import Kind
     from klamm.testing.doubts import warn
 
     earlier = error.__context__ if isinstance(error, pytest.skip.Exception) else None
@@ -528,7 +533,10 @@ def _failure_before_skip(error: BaseException) -> BaseException | None:
         return earlier
     if isinstance(earlier, Exception):  # an `except` block cannot be told from a `finally` block
         try:
-            warn(f"the test was skipped while it was handling {earlier!r}, and so may have been failing")
+            warn(
+                Kind.HIDDEN_FAILURE,
+                f"the test was skipped while it was handling {earlier!r}, and so may have been failing",
+            )
         except Warning:  # the user treats these warnings as errors
             return earlier
     return None

@@ -12,6 +12,7 @@ from klamm.control.errors import NOT_FOUND, TIMED_OUT, ClusterError, ControlErro
 from klamm.control.topic_data.records import shortage
 from klamm.control.tracking.timeline import ENDED_INTRO
 from klamm.control.units import doubt_about_seconds
+from klamm.findings import Kind
 from klamm.system import real_time
 from klamm.testing.doubts import warn
 from klamm.testing.threads import on_cancel
@@ -31,7 +32,7 @@ def _verdict(result: object, record: Any) -> bool:
         problem = f"where has returned the function {result.__name__}, which is always true"
         if _is_data_of(record, getattr(result, "__self__", None)):  # such as `record.value["name"].isdigit`
             raise TypeError(f"{problem}: call it")
-        warn(f"{problem}: call it, or return a boolean")  # a correct predicate can look up a handler
+        warn(Kind.ALWAYS_TRUE, f"{problem}: call it, or return a boolean")  # a correct predicate can look up a handler
     return bool(result)
 
 
@@ -57,7 +58,7 @@ def matching_records(control: Callable[..., Any], arguments: Mapping[str, Any], 
     wanted: Any = 1 if count is None else CONVERTERS["int"]("count", count)
     timeout_s = duration_ms("timeout", default_timeout_s if timeout is None else timeout) / 1000
     if doubt := doubt_about_seconds("timeout", timeout):
-        warn(f"records: {doubt}", may_raise=False)
+        warn(Kind.DURATION_UNIT, f"records: {doubt}")
     if not wanted:
         reading["checks_absence"] = True
     deadline, cancelled = real_time.monotonic() + timeout_s, threading.Event()

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from klamm.control.errors import ClusterError
+from klamm.findings import Kind
 from klamm.testing.doubts import warn
 from klamm.testing.faults import Fault
 
@@ -81,7 +82,7 @@ class RuleChecks:
 
     def warn_of_shared(self) -> None:
         for text in unused(self._shared.values()).values():
-            warn(f"{text}. If that is intended, pass optional=True")
+            warn(Kind.UNUSED_SHARED_RULE, f"{text}. If that is intended, pass optional=True")
 
 
 def unused(faults: Iterable[Fault]) -> dict[Fault, str]:

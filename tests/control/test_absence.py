@@ -14,8 +14,10 @@ import pytest
 from compat.harness.waiting import wait_until
 from klamm.cli.main import main
 from klamm.control.names import are_same_dead_letters, misspelling_of
+from klamm.findings import Kind
 from klamm.testing import Cluster, ControlError, KlammWarning
 from tests.control.members import member, produce, producer_of
+from tests.finding_kinds import fails_with, finds
 
 EARLY = "returned too early"
 
@@ -138,15 +140,15 @@ def test_a_consumer_that_has_read_only_earlier_records_hides_nothing(cluster):
     read_with_a_consumer(cluster)
     cluster.wait(topic="orders-dlq", max_records=1)
     deliver(cluster)
-    with pytest.warns(KlammWarning, match=EARLY):
+    with finds(Kind.EARLY_CHECK):
         cluster.recheck()
 
 
-@pytest.mark.parametrize(("written", "text"), [("bills-dlq", EARLY), ("bills.DLT", "did you mean bills.DLT")])
-def test_a_topic_that_is_created_after_the_check(cluster, written, text):
+@pytest.mark.parametrize(("written", "kind"), [("bills-dlq", Kind.EARLY_CHECK), ("bills.DLT", Kind.RELATED_TOPIC)])
+def test_a_topic_that_is_created_after_the_check(cluster, written, kind):
     cluster.wait(topic="bills-dlq", max_records=0)
     deliver(cluster, written)
-    with pytest.warns(KlammWarning, match=text):
+    with finds(kind, written):
         cluster.recheck()
 
 
@@ -155,7 +157,7 @@ def test_a_record_that_arrives_after_the_end_of_the_test(cluster):
     began_ms = check_after_input(cluster)
     assert cluster.recheck() == {"checks": 1, "too_early": 0}
     deliver_at(cluster, began_ms)
-    with pytest.warns(KlammWarning, match="an earlier check that topic orders-dlq has no record"):
+    with finds(Kind.EARLY_CHECK):
         cluster.reset()
 
 
@@ -256,7 +258,7 @@ def test_a_busy_partition_does_not_hide_a_late_record_in_another(cluster):
     with producer_of(cluster) as producer:
         for _ in range(2000):
             producer.produce("orders-dlq", "milk", partition=0)
-    with pytest.warns(KlammWarning, match=EARLY):
+    with finds(Kind.EARLY_CHECK):
         cluster.recheck()
 
 
@@ -322,7 +324,7 @@ def test_a_lookup_of_another_record_hides_nothing(cluster):
     deliver(cluster, "orders", "refund")
     deliver(cluster, "orders", "invoice")
     cluster.records("orders", where={"value": "invoice"})
-    with pytest.warns(KlammWarning, match="has no matching record"):
+    with finds(Kind.EARLY_CHECK, "b'refund'"):
         cluster.recheck()
 
 
@@ -393,7 +395,7 @@ def test_a_similar_topic_matters_only_if_it_has_records_and_the_name_does_not_ex
         cluster.wait(topic="orders-dead", max_records=0)
         assert cluster.requests("Produce", topic="orders-dead") == []
     assert texts == []
-    with pytest.warns(KlammWarning, match="did you mean orders-dlq, which has records"):
+    with finds(Kind.RELATED_TOPIC, "orders-dlq"):
         cluster.wait(topic="orders-dlt", max_records=0)
 
 
@@ -401,7 +403,7 @@ def test_a_name_with_one_wrong_letter_fails_under_the_filter_for_warnings(cluste
     monkeypatch.delenv("KLAMM_FAIL_ON_WARNINGS", raising=False)
     cluster.produce("orders", "tea")
     warnings.simplefilter("error", KlammWarning)
-    with pytest.raises(KlammWarning, match="did you mean orders"):
+    with fails_with(Kind.MISTYPED_TOPIC, "orders"):
         cluster.wait(topic="ordars", max_records=0)
 
 
@@ -469,7 +471,7 @@ def test_the_variable_makes_a_hint_fail_but_never_hides_an_error(monkeypatch):
                 raise error
 
     monkeypatch.setenv("KLAMM_FAIL_ON_WARNINGS", "TRUE")
-    with pytest.raises(KlammWarning, match=EARLY):
+    with fails_with(Kind.EARLY_CHECK):
         run(None)
     with warnings.catch_warnings(record=True) as caught, pytest.raises(ZeroDivisionError):
         run(ZeroDivisionError())

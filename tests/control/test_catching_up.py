@@ -9,10 +9,12 @@ import signal
 
 import pytest
 
+from klamm.findings import Kind
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
-from klamm.testing import Cluster, KlammWarning
+from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.control.members import producer_of
+from tests.finding_kinds import finds
 
 pytestmark = pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
 
@@ -67,7 +69,7 @@ def test_a_stalled_follower_is_awaited_only_after_its_rule_is_gone(cluster, rule
     with cluster.fault(**rule, follower=follower_of(cluster).node_id):
         write(cluster)
         assert values(cluster) == []
-        with pytest.warns(KlammWarning, match="may have more than 0 records; a follower that is down or cut off"):
+        with finds(Kind.HIDDEN_RECORDS, "follower"):
             cluster.wait(topic="t", max_records=0)
     assert values(cluster) == [b"v"]
 
@@ -115,10 +117,10 @@ def test_a_control_answers_with_a_warning_at_its_timeout(cluster):
     cluster.produce("t", "old")
     cluster.fault("delay", follower="*", node=cluster.leader("t"), ms=60_000)
     write(cluster)
-    with pytest.warns(KlammWarning, match="the followers of t-0 have not replicated all records"):
+    with finds(Kind.STALE_RESULT, "t-0"):
         assert values(cluster, timeout=0.3) == [b"old"]
     assert values(cluster, "u") == []
-    with pytest.warns(KlammWarning, match="have not replicated all records"):
+    with finds(Kind.STALE_RESULT):
         assert cluster.advance("1s", timeout=2)["deleted_records"] == 0
     assert "the followers of t-0 have not replicated all records" in cluster.report(timeout=1)["text"]
 
@@ -166,7 +168,7 @@ def test_a_transaction_whose_coordinator_is_dead_causes_a_warning():
         cluster.move(transactional_id="pay", to=2)
         _producer = begin(cluster, "pay", "t")
         cluster.nodes[2].kill()
-        with pytest.warns(KlammWarning, match="a transaction in t-0 may have ended, but its coordinator is not"):
+        with finds(Kind.STALE_RESULT, "transaction", "t-0"):
             assert values(cluster) == []
 
 
@@ -185,7 +187,7 @@ def test_a_frozen_node_causes_a_warning():
         frozen = follower_of(cluster)
         os.kill(frozen.pid, signal.SIGSTOP)
         try:
-            with pytest.warns(KlammWarning, match=f"node {frozen.node_id} does not respond"):
+            with finds(Kind.STALE_RESULT, f"node {frozen.node_id}"):
                 assert values(cluster, timeout=1) == [b"old"]
         finally:
             os.kill(frozen.pid, signal.SIGCONT)

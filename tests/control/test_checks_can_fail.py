@@ -19,6 +19,7 @@ from klamm.cli.main import main
 from klamm.control.declarations import CONTROLS, FaultAction, RuleKeys
 from klamm.control.disruptions import groups
 from klamm.control.names import misspelling_of
+from klamm.findings import Kind
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
 from klamm.testing import Cluster, ControlError, KlammWarning
 from klamm.testing.wire import WireClient
@@ -26,6 +27,7 @@ from tests.control.members import PROTOCOLS, member
 from tests.control.request_log import exchange, frame
 from tests.control.timer_scenarios import KINDS, ask, join
 from tests.control.timer_world import CONFIG, world_of
+from tests.finding_kinds import fails_with, finds
 
 RED = (ControlError, KlammWarning)
 ORDER = {"key": "alice", "value": {"cups": 2}, "headers": {"source": "web"}, "timestamp": 5}
@@ -190,7 +192,7 @@ def test_only_a_method_of_the_records_own_data_is_refused(klamm_cluster):
     klamm_cluster.produce("t", {"items": [{"name": "tea"}], "separator": ","})
     with pytest.raises(TypeError, match="function isupper"):
         matching(lambda record: record.value["items"][0]["name"].isupper)
-    with pytest.warns(KlammWarning, match="function join"):  # Python has only one object for each character
+    with finds(Kind.ALWAYS_TRUE, "join"):  # Python has only one object for each character
         assert len(matching(lambda record: {",": ",".join}.get(record.value["separator"]))) == 1
 
 
@@ -204,9 +206,9 @@ def test_an_async_predicate_is_refused(cluster):
 
 def test_asserting_that_nothing_has_arrived(cluster):
     assert cluster.wait(topic="orders-dlq", max_records=0)["records"] == 0
-    with pytest.raises(KlammWarning, match="did you mean orders"):
+    with fails_with(Kind.MISTYPED_TOPIC, "orders"):
         cluster.wait(topic="order", max_records=0)
-    with pytest.raises(KlammWarning, match="pass max_records=0"):
+    with fails_with(Kind.ZERO_MINIMUM):
         cluster.wait(topic="orders", records=0)
     with pytest.raises(ControlError) as raised:
         cluster.records("orders-dlq")
@@ -216,7 +218,7 @@ def test_asserting_that_nothing_has_arrived(cluster):
 
 def test_nothing_has_arrived_needs_the_right_name():
     with Cluster(topics=["orders-dlq"]) as cluster:
-        with pytest.raises(KlammWarning, match="did you mean orders-dlq"):
+        with fails_with(Kind.MISTYPED_TOPIC, "orders-dlq"):
             cluster.wait(topic="orders-dql", max_records=0)
         for topic, partition, status in ("orders-*", None, 400), ("a b", None, 400), ("orders-dlq", 7, 404):
             with pytest.raises(ControlError) as raised:
@@ -281,7 +283,7 @@ def test_a_static_member_that_keeps_its_seat_gets_a_warning():
             cluster.wait(group="g")
             cluster.produce("t", "tea")
             cluster.wait(group="g", lag=0)
-        with pytest.warns(KlammWarning, match="static member .* is not connected"):
+        with finds(Kind.ABSENT_MEMBER):
             assert cluster.wait(group="g", members=1)["state"] == "Stable"
         with pytest.raises(ControlError, match="is not connected"):
             cluster.wait(group="g", timeout=0)
@@ -314,7 +316,7 @@ def test_after_an_outage_a_wait_needs_the_member_to_be_back(protocol):
 def test_an_incomplete_request_log_does_not_look_complete(process):
     with Cluster(process=process) as cluster:
         exchange(cluster, [frame(DescribeGroupsRequest(groups=["g" * 30_000] * 2), 5)] * 50, [1] * 50)
-        with pytest.raises(KlammWarning, match="the list is incomplete"):
+        with fails_with(Kind.PARTIAL_LIST):
             cluster.requests("DescribeGroups")
         with pytest.raises(ControlError, match="the list is incomplete"):
             cluster.requests("DescribeGroups", complete=True)
@@ -336,7 +338,7 @@ def test_the_lag_of_a_consumer_that_assigns_itself_partitions(assigned):
         with pytest.raises(ControlError, match="a lag of 1, in t-1"):
             cluster.wait(group="g", lag=0, topic="t", timeout=0)
         if assigned == [0]:
-            with pytest.warns(KlammWarning, match="no consumer of group g has read t-1"):
+            with finds(Kind.UNASSIGNED_PARTITIONS, "t-1"):
                 assert cluster.wait(group="g", lag=0, timeout=0)["lag"] == 0
         else:
             with pytest.raises(ControlError, match="a lag of 1, in t-1"):
@@ -353,14 +355,14 @@ def test_a_group_that_catches_up_by_skipping_gets_a_warning(start):
         wait_until(lambda: (consumer.poll(10), consumer.position(*consumer.assignment()) == 2)[1])
         consumer.commit()
         consumer.close()
-        with pytest.raises(KlammWarning, match="no client has fetched") if start == "latest" else nullcontext():
+        with fails_with(Kind.SKIPPED_INPUT) if start == "latest" else nullcontext():
             cluster.wait(group="g", lag=0)
 
 
 def test_a_group_on_a_mistyped_empty_topic_gets_a_warning():
     with Cluster(topics=["order", "orders"]) as cluster, member(cluster, topic="order"):
         cluster.produce("orders", "tea")
-        with pytest.raises(KlammWarning, match="reads the empty topic order, and not orders"):
+        with fails_with(Kind.WRONG_INPUT, "orders"):
             cluster.wait(group="g", lag=0)
 
 

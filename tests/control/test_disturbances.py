@@ -7,14 +7,16 @@ import urllib.request
 
 import pytest
 
+from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.kproto.messages.fetch import FetchRequest, FetchResponse
 from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.system.addresses import split_address
-from klamm.testing import Cluster, ClusterError, ControlError, KlammWarning
+from klamm.testing import Cluster, ClusterError, ControlError
 from klamm.testing.wire import WireClient
 from tests.control.members import member, produce, producer_of
+from tests.finding_kinds import finds
 
 pytestmark = pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
 
@@ -182,7 +184,7 @@ def test_a_partition_without_a_successor_stays_leaderless_and_the_report_says_wh
 def test_without_a_majority_it_returns_and_says_so():
     with Cluster(brokers=3, topics=["t:1:3"], config=NEVER) as cluster:
         cluster.node(1, "pause")
-        with pytest.warns(KlammWarning, match="no majority"):
+        with finds(Kind.PARTIAL_EFFECT, "majority"):
             assert not cluster.node(2, "isolate")["has_failed_over"]
         assert cluster.recover(timeout=60) == {"nodes": [1, 2], "has_replaced_certificate": False}
         produce(cluster, "t", b"tea")
@@ -193,7 +195,7 @@ def test_a_node_that_cannot_catch_up_is_not_believed():
         cluster.move("t", to=1)
         cluster.node(1, "isolate")
         cluster.node(101, "kill")
-        with pytest.warns(KlammWarning, match="cannot catch up"):
+        with finds(Kind.PARTIAL_EFFECT, "catch up"):
             assert cluster.node(1, "rejoin")["state"] == "returning"
         assert (leader_according_to(cluster, 1), cluster.leader("t")) == (1, 2)
         cluster.node(101, "start")
@@ -208,7 +210,7 @@ def test_a_node_that_returns_alone_is_not_believed(do):
         cluster.produce("dlq", "bad")
         for node_id in (2, 3):
             cluster.node(node_id, do, failover=False if do == "pause" else None)
-        with pytest.warns(KlammWarning, match="cannot catch up"):
+        with finds(Kind.PARTIAL_EFFECT, "catch up"):
             cluster.node(1, "resume")
         with pytest.raises(ControlError, match="no other broker is available"):
             cluster.wait(topic="dlq", max_records=0)
@@ -224,7 +226,7 @@ def test_recover_does_not_warn_of_a_missing_majority_if_it_restores_it():
         cluster.create_topic("missed", replication_factor=2)
         for node_id in (2, 3):
             cluster.node(node_id, "isolate", failover=False)
-        with pytest.warns(KlammWarning, match="cannot catch up"):
+        with finds(Kind.PARTIAL_EFFECT, "catch up"):
             cluster.node(1, "rejoin")
         assert cluster.recover(timeout=60)["nodes"] == [1, 2, 3]  # a warning is an error in this file
         assert cluster.node(1, "rejoin")["state"] == "running"

@@ -8,9 +8,11 @@ from contextlib import closing
 import pytest
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
+from klamm.findings import Kind
 from klamm.testing import Cluster, ControlError, KlammWarning
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.members import producer_of
+from tests.finding_kinds import finds
 
 APPLICATION = """
 import os, sys
@@ -67,7 +69,7 @@ def test_an_abort_keeps_the_producer_from_committing_its_offsets(cluster):
 
 def test_a_commit_warns_about_a_running_producer_and_fences_it(cluster):
     producer = begin(cluster)
-    with pytest.warns(KlammWarning, match="the producer of billing is still connected"):
+    with finds(Kind.PARTIAL_COMMIT, "billing"):
         assert cluster.end_transaction("billing")["state"] == "committed"
     producer.produce("orders", b"second", partition=0)
     with pytest.raises(KafkaException, match="_FENCED"):
@@ -90,7 +92,7 @@ def test_a_running_producer_is_found_in_a_restarted_child_process(tmp_path):
         begin(cluster).abort_transaction(30)
         cluster.node(1, "restart")
         producer = begin(cluster)
-        with pytest.warns(KlammWarning, match="still connected"):
+        with finds(Kind.PARTIAL_COMMIT):
             cluster.end_transaction("billing")
         assert producer.flush(30) == 0
 

@@ -13,15 +13,17 @@ from confluent_kafka import Consumer, TopicPartition
 from compat.harness.waiting import eventually, wait_until, wait_until_ready
 from klamm.control.dispatch import describe
 from klamm.control.disruptions.faults import FaultLedger
+from klamm.findings import Kind
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from klamm.kproto.messages.produce import ProduceResponse
 from klamm.launch.node import NodeInProcess
-from klamm.testing import Cluster, ControlError, KlammWarning
+from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.fault_probes import FAILED, LISTING, listed, offset, send
+from tests.finding_kinds import finds
 from tests.proxy.item_requests import produce
 
 
@@ -274,7 +276,7 @@ def test_a_rule_that_can_never_match_is_refused_unless_optional(cluster, keys, r
     ids=str,
 )
 def test_a_rule_that_some_request_matches_is_accepted(keys):
-    with pytest.warns(KlammWarning, match="never applied"), Cluster(topics=["t:2"]) as cluster:
+    with finds(Kind.UNUSED_SHARED_RULE), Cluster(topics=["t:2"]) as cluster:
         rule = cluster.control("fault", do="hold", **keys)  # without a handle, which would fail the test for no hits
         cluster.clear(rule["id"])
 

@@ -6,7 +6,9 @@ import pytest
 
 from klamm.client import topics
 from klamm.control.disruptions.successors import is_worth_waiting
+from klamm.findings import Kind
 from klamm.testing import Cluster, ControlTimeoutError, KlammWarning
+from tests.finding_kinds import finds
 
 NEVER = {"broker.session.timeout.ms": 600_000, "replica.lag.time.max.ms": 600_000}
 UNDO = {"pause": "resume", "isolate": "rejoin"}
@@ -77,7 +79,7 @@ def test_a_follower_that_stays_behind_delays_a_failure_only_for_a_while(monkeypa
         cluster.produce("t", "tea")
         cluster.fault("hold", follower=2, optional=True)
         cluster.node(2, "resume")
-        with pytest.warns(KlammWarning, match="node 1 leaves too few in-sync replicas, because broker 2 is not in"):
+        with finds(Kind.LOST_REPLICAS, "node 1", "broker 2"):
             assert cluster.node(1, "pause", failover=False, timeout=0.2)["state"] == "paused"
 
 

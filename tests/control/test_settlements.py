@@ -6,10 +6,12 @@ from contextlib import contextmanager
 import pytest
 
 from compat.harness.waiting import wait_until
+from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.server.shares import settlement_log
-from klamm.testing import Cluster, ControlError, KlammWarning
+from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
+from tests.finding_kinds import finds
 from tests.server.shares.share_member import ACCEPT, REJECT, RELEASE, ShareMember, topic_id_of
 
 pytestmark = pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
@@ -175,7 +177,7 @@ def test_an_incomplete_list_warns_and_keeps_the_dropped_record(cluster, monkeypa
     settle(cluster, RELEASE, RELEASE)
     cluster.produce("t", values=["b", "c", "d"])
     settle(cluster, ACCEPT)
-    with pytest.warns(KlammWarning, match="may be incomplete, because the brokers keep only the latest"):
+    with finds(Kind.PARTIAL_LIST):
         assert outcomes(cluster) == [(0, "dropped", 2), (2, "accepted", 1), (3, "accepted", 1)]
 
 

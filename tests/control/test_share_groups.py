@@ -8,12 +8,14 @@ from confluent_kafka import AcknowledgeType, ShareConsumer
 from compat.harness.waiting import wait_until
 from klamm.client import configs
 from klamm.control.tracking.consumers import ConsumerNotes
+from klamm.findings import Kind
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
 from klamm.kproto.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse
 from klamm.metadata.image.image import GROUP_RESOURCE
-from klamm.testing import Cluster, KlammWarning
+from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
+from tests.finding_kinds import finds
 
 
 @pytest.fixture(params=["klamm", pytest.param("kafka", marks=pytest.mark.soak("starts real Kafka"))])
@@ -100,7 +102,7 @@ def test_a_second_member_is_listed_as_a_rebalance(cluster):
         wait_until(lambda: [first.poll(0.01), second.poll(0.01)] and len(cluster.events("g")) >= 4)
     kinds = [event["kind"] for event in cluster.events("g")]
     assert kinds[kinds.index("join", 1) + 1] == "rebalance"
-    with pytest.warns(KlammWarning, match="did you mean g"):
+    with finds(Kind.MISTYPED_NAME, "mean g"):
         assert cluster.events("g*") == []
 
 

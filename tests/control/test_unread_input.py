@@ -20,11 +20,11 @@ def cluster():
 
 
 def hints(cluster, **arguments):
-    """Wait for the lag, with a filter that makes warnings errors but not hints, and return what is shown."""
+    """Wait for the lag, with a filter that makes warnings errors but not hints, and return the kinds shown."""
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("error", KlammWarning)
         cluster.wait(group="g", lag=0, **arguments)
-    return " ".join(str(each.message) for each in caught)
+    return " ".join(each.message.kind for each in caught if each.category is KlammWarning)
 
 
 @pytest.fixture(autouse=True)
@@ -39,7 +39,7 @@ def test_a_group_that_reads_another_topic(cluster):
         assert hints(cluster) == ""
         cluster.produce("orders", "tea")
         cluster.wait(topic="orders")  # counting is not reading
-        assert "produced to orders. So far, the group reads only refunds" in hints(cluster)
+        assert hints(cluster) == "unread-input"
         assert hints(cluster, topic="refunds") == ""
         cluster.produce("refunds", "tea")
         assert hints(cluster) == ""  # the orders may be reference data
@@ -69,7 +69,7 @@ def test_an_input_that_has_expired(cluster, topic):
         wait_until(lambda: (own.poll(10), own.assignment())[1])
         assert own.position(*own.assignment()) == 1
         own.commit()
-    assert "deleted before the group got them" in hints(cluster, topic=topic)
+    assert hints(cluster, topic=topic) == "unread-input"
 
 
 @pytest.mark.parametrize("mover", ["seek", "admin"])
@@ -93,7 +93,7 @@ def test_another_consumers_fetch_does_not_hide_skipped_records(cluster):
         wait_until(lambda: (skipper.poll(10), skipper.assignment())[1])
         skipper.position(*skipper.assignment())
         skipper.commit()
-    assert "only another client has fetched a record of orders-0" in hints(cluster)
+    assert hints(cluster) == "maybe-skipped-input"
 
 
 def test_a_similar_topic_that_is_empty_or_is_read_is_no_mistake(cluster):

@@ -18,6 +18,7 @@ import pytest
 from klamm.client import transactions
 from klamm.control.call import ControlledCluster
 from klamm.control.node_context import NodeContext
+from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.launch.node import NodeInProcess
@@ -25,6 +26,7 @@ from klamm.server.network.listener import Listener
 from klamm.testing import Cluster, ClusterError, ControlError, KlammWarning
 from klamm.testing.embedding import shared
 from klamm.testing.embedding.starting import parse_options
+from tests.finding_kinds import finds
 
 
 @pytest.fixture
@@ -65,9 +67,9 @@ def slow_stop(monkeypatch):
 
 def test_a_slow_stop_is_a_kill_only_after_the_users_limit(slow_stop, tmp_path):
     with Cluster(process=False, data_dir=tmp_path) as cluster:
-        with pytest.warns(KlammWarning, match="node 1 did not stop cleanly within 0.01 s, and was killed"):
+        with finds(Kind.UNCLEAN_STOP, "node 1", "0.01 s"):
             cluster.nodes[1].restart()
-        with pytest.warns(KlammWarning, match="the cluster did not stop cleanly"):
+        with finds(Kind.UNCLEAN_STOP, "the cluster"):
             cluster.stop()
     with warnings.catch_warnings(action="error", category=KlammWarning), Cluster(start_timeout="1m") as cluster:
         cluster.nodes[1].restart()

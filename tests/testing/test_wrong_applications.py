@@ -15,8 +15,10 @@ import pytest
 import trio
 
 from compat.harness.waiting import wait_until
+from klamm.findings import Kind
 from klamm.testing import ApplicationError, Cluster, KlammWarning
 from tests.control.members import PROTOCOLS, member
+from tests.finding_kinds import finds
 
 SHARED = Path(__file__).parents[2] / "clients/go/testdata"
 RECORDING = """
@@ -156,7 +158,7 @@ def test_an_exit_does_not_erase_an_exception_and_all_doubts_are_shown(cluster):
         finally:
             sys.exit(0)
 
-    with pytest.warns(KlammWarning, match="KeyError.*\nAlso, its stop_status"), cluster.run(main, stop_status=1) as job:
+    with finds(Kind.DOUBTFUL_SHUTDOWN, "KeyError", "stop_status"), cluster.run(main, stop_status=1) as job:
         job.wait()
 
 
@@ -179,7 +181,7 @@ def test_a_stop_does_not_erase_an_exception_in_flight(cluster, monkeypatch, is_a
             await asyncio.Event().wait()
 
     monkeypatch.setattr("klamm.testing.applications.application._CLEANUP_S", 0)
-    with pytest.warns(KlammWarning, match="it was handling KeyError"), cluster.run(main_async if is_async else main):
+    with finds(Kind.DOUBTFUL_SHUTDOWN, "KeyError"), cluster.run(main_async if is_async else main):
         ready.wait()
 
 
@@ -293,7 +295,7 @@ def test_a_cleanup_that_awaits_another_task_is_interrupted_again(cluster):
 
     application = cluster.run(lambda: asyncio.run(serve()), stop_timeout=1)
     ready.wait()
-    with pytest.warns(KlammWarning, match="has cancelled all its tasks"):
+    with finds(Kind.DOUBTFUL_SHUTDOWN, "tasks"):
         application.stop()
 
 

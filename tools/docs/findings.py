@@ -10,7 +10,8 @@ from tools.docs.markdown import document
 _INTRODUCTION: Final = """\
 If the evidence shows what is right, klamm does that. If it only shows a mistake, klamm refuses before it changes
 anything, and the message names the cause and the kind of finding. A command then exits with status 1. Where correct use
-can look the same, klamm only warns.
+can look the same, klamm only warns. In a test, a kind that stops fails the test, and the other kinds are
+[warnings and hints](testing.md#warnings).
 
 To go on in spite of a finding, or to hide a warning, allow its kind:
 
@@ -23,6 +24,6 @@ To go on in spite of a finding, or to hide a warning, allow its kind:
 
 
 def page() -> str:
-    rows = [f"| `{kind}` | {'stops' if kind.stops else 'warns'} | {kind.meaning} |" for kind in Kind]
+    rows = [f"| `{kind}` | {kind.effect} | {kind.meaning} |" for kind in Kind]
     table = "\n".join(["| Kind | Effect | Meaning |", "| --- | --- | --- |", *rows])
     return document("Findings", "klamm/findings.py", [_INTRODUCTION, "## Kinds", table])

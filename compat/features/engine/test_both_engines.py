@@ -16,8 +16,10 @@ from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer
 from compat.harness.waiting import wait_until
 from klamm.client import acls, configs, groups, quotas, users
 from klamm.client.blocking import Client
+from klamm.findings import Kind
 from klamm.system import real_time
-from klamm.testing import Cluster, ClusterError, ControlError, KlammWarning
+from klamm.testing import Cluster, ClusterError, ControlError
+from tests.finding_kinds import finds
 from tests.observations.clients import kinds, make_all_mistakes
 
 pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(300)]
@@ -86,7 +88,7 @@ def test_arranging_and_asserting(cluster):
 
 
 def end_running_transaction(cluster, *, commit):
-    with pytest.warns(KlammWarning, match="still connected") if commit else nullcontext():
+    with finds(Kind.PARTIAL_COMMIT) if commit else nullcontext():
         cluster.end_transaction("billing", commit=commit)
 
 

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from klamm.control.engine_interface import NodeProgress
 from klamm.control.node_context import per_engine
+from klamm.findings import Kind
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.tasks import spawn
 
@@ -56,7 +57,7 @@ async def catch_up(call: ControlCall, *finders: PartitionFinder) -> set[TopicPar
             progress = await _progress_of_nodes(waiting)
             if _is_idle(progress, len(cluster.nodes)):
                 return hidden
-            if not waiting.warnings and cluster.has_quorum():  # a silent node would block this wait
+            if not waiting.findings and cluster.has_quorum():  # a silent node would block this wait
                 await waiting.wait_for_metadata()
             absent = cluster.nodes.keys() - progress.keys()
             for find in finders:
@@ -67,11 +68,11 @@ async def catch_up(call: ControlCall, *finders: PartitionFinder) -> set[TopicPar
         call.extend(min(call.timeout_s, _AFTERWARDS_S))
         if waiting.missing is not None:  # the control's own requests will probably wait for the same reason
             call.silence = waiting.missing.reason
-        waiting.warnings.append(f"after {waiting.timeout_s:.2g} s, {call.silence}")
+        waiting.add_finding(Kind.STALE_RESULT, f"after {waiting.timeout_s:.2g} s, {call.silence}")
     except KafkaError as error:
-        waiting.warnings.append(str(error))
-    for reason in waiting.warnings:
-        call.warnings.append(f"the result may lack the latest writes or commits: {reason}")
+        waiting.add_finding(Kind.STALE_RESULT, str(error))
+    for kind, reason in dict.fromkeys(waiting.findings):
+        call.add_finding(kind, f"the result may lack the latest writes or commits: {reason}")
     return hidden
 
 
@@ -112,9 +113,8 @@ async def _progress_of_nodes(call: ControlCall) -> dict[int, NodeProgress]:
     if tasks:
         await asyncio.wait(tasks, timeout=min(_SILENT_S, call.timeout_s))
     for node, _ in questions.unanswered.values():
-        warning = f"node {node.serving.node_id} does not respond"
-        if node.serving.node_id not in progress and warning not in call.warnings:
-            call.warnings.append(warning)
+        if node.serving.node_id not in progress:
+            call.add_finding(Kind.STALE_RESULT, f"node {node.serving.node_id} does not respond")
     return dict(progress)  # a late answer must not change the result
 
 

@@ -13,6 +13,7 @@ from klamm.client.completeness import partition_names
 from klamm.client.operation import FindLeaders
 from klamm.control.catching_up.stalled_followers import stalled_followers, stalled_partitions
 from klamm.control.errors import NotYet
+from klamm.findings import Kind
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
@@ -59,7 +60,9 @@ async def _await_markers(
         awaited, unreachable = await call.run_on_any_broker(_maybe_ended, awaited, absent)
         if unreachable:
             names = partition_names({each.partition for each in unreachable})
-            call.warnings.append(f"a transaction in {names} may have ended, but its coordinator is not available")
+            call.add_finding(
+                Kind.STALE_RESULT, f"a transaction in {names} may have ended, but its coordinator is not available"
+            )
         if not awaited:
             return
         stalled = await stalled_followers(call, absent)
@@ -70,7 +73,7 @@ async def _await_markers(
         reason = f"a transaction's markers have not reached {partition_names({each.partition for each in awaited})}"
         if not stalled or clock.monotonic_ms() < queued_until_ms:
             raise NotYet(reason)
-        call.warnings.append(f"{reason}, and broker {stalled[0].follower} does not replicate")
+        call.add_finding(Kind.STALE_RESULT, f"{reason}, and broker {stalled[0].follower} does not replicate")
 
     await call.retry(attempt)
     return hidden

@@ -24,6 +24,7 @@ from klamm.control.errors import NotYet
 from klamm.control.node_context import NodeContext, check_loaded, coordinators
 from klamm.control.tracking.member_tracker import MemberKey
 from klamm.control.tracking.timeline import note
+from klamm.findings import Kind
 from klamm.log.cleaner.log_cleaner import LogCleaner
 from klamm.log.cleaner.plan import lag_delays_ms
 from klamm.log.disk.log_ages import LogAges, Mark
@@ -61,7 +62,10 @@ async def advance(call: ControlCall, *, by: int) -> results.Advanced:
     await call.require_all_brokers(includes_stopped=True)
     await call.retry(partial(_check_leaders, call))
     if call.cluster.disturbed and not call.cluster.has_quorum():
-        call.warnings.append("advance does not age the sessions and locks that paused or isolated brokers still hold")
+        call.add_finding(
+            Kind.PARTIAL_EFFECT,
+            "advance does not age the sessions and locks that paused or isolated brokers still hold",
+        )
     await catch_up(call, finders.all_available)
     await _next_millisecond(call)  # lets brokers notice connections that clients have just closed
     await call.retry(lambda: call.run_on_brokers(group_timers.check_known, by))

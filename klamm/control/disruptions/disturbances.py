@@ -15,6 +15,7 @@ from klamm.control.call import Disturbance, end_disturbance, metadata_offset
 from klamm.control.disruptions.failover import announce_controller, fail_over
 from klamm.control.disruptions.successors import await_successors, hint_at_lost_leaders
 from klamm.control.errors import CONFLICT, ControlError, NotYet
+from klamm.findings import Kind
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.tasks import spawn
 
@@ -89,7 +90,9 @@ async def _await_return(call: ControlCall, node: ControlledNode, disturbance: Di
         if not returning.done():
             is_behind = disturbance.is_released and not cluster.has_quorum() and await _is_behind(call, node)
             if is_behind and not cluster.has_quorum():  # another control may have restored the majority meanwhile
-                call.warnings.append(f"node {node_id} cannot catch up, because the controllers have no majority")
+                call.add_finding(
+                    Kind.PARTIAL_EFFECT, f"node {node_id} cannot catch up, because the controllers have no majority"
+                )
                 return
             raise NotYet(f"node {node_id} has not caught up with the metadata")
         if cluster.has_quorum() and cluster.available_brokers:

@@ -10,6 +10,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from klamm.control.errors import NotYet
+from klamm.findings import Kind
 from klamm.metadata.raft.replica_events import LeaderFound, LeaderLost
 from klamm.metadata.raft.roles import Role
 from klamm.runtime.steps import Work, waited
@@ -55,7 +56,7 @@ async def fail_over(call: ControlCall, node: ControlledNode, disturbance: Distur
         call.waits_for(f"{reason}; node {node_id} stays {disturbance.state}")
         raise
     if obstacle:
-        call.warnings.append(f"no other node has taken over from node {node_id}: {obstacle}")
+        call.add_finding(Kind.PARTIAL_EFFECT, f"no other node has taken over from node {node_id}: {obstacle}")
     return not obstacle
 
 

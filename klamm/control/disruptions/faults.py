@@ -29,6 +29,7 @@ from klamm.faults import rules
 from klamm.faults.items import Item
 from klamm.faults.rule_set import Candidate, decide
 from klamm.faults.rules import Rule, RuleError, StartupRule
+from klamm.findings import Kind
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.clock import StoppedClock
 from klamm.runtime.entropy import SystemEntropy
@@ -84,7 +85,7 @@ async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> results.AddedR
     if len(ledger.active) >= _RULES_MAX:
         raise ControlError(CONFLICT, f"there are {_RULES_MAX} fault rules already: clear some")
     if doubt := doubt_about_delay(keys.get("ms")):
-        call.hints.append(f"fault: {doubt}")
+        call.add_finding(Kind.DURATION_UNIT, f"fault: {doubt}")
     ledger.add(rule)
     await ledger.install(call.cluster)
     if rule.followers is not None:
@@ -177,9 +178,10 @@ async def _hint_at_unchecked(call: ControlCall, chosen: Sequence[Rule]) -> None:
     for rule in chosen:
         if rule.do == rules.CORRUPT and rule.applied:
             for text in list(filter(None, await call.cluster.run_even_if_paused(_take_unchecked, rule.id)))[:1]:
-                call.hints.append(
+                call.add_finding(
+                    Kind.UNNOTICED_CORRUPTION,
                     f"fault {rule.id} ({rule.name}) had no effect: {text}. librdkafka, and so confluent-kafka, checks "
-                    "CRCs only with check.crcs=true"
+                    "CRCs only with check.crcs=true",
                 )
 
 

@@ -17,6 +17,7 @@ from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.group_events import group_events, has_dropped_events
 from klamm.control.tracking.member_tracker import tracker_of
 from klamm.coordinators.groups.classic.classic_group import ClassicGroup
+from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.log.state_machine import Decision
@@ -56,7 +57,10 @@ async def events(call: ControlCall, *, group: str | None, unasked_since: float |
         return await unasked_departures(call.cluster, await group_events(call.cluster, group), unasked_since)
     rows = await group_events(call.cluster, group)
     if await has_dropped_events(call.cluster):
-        call.hints.append("events: the list may lack its beginning, because the brokers keep only the latest events")
+        call.add_finding(
+            Kind.LOST_BEGINNING,
+            "events: the list may lack its beginning, because the brokers keep only the latest events",
+        )
     if group is not None and not rows:
         known = {row["group"] for row in await group_events(call.cluster, None)}
         if group in known:  # its first event has arrived between the two reads
@@ -64,7 +68,7 @@ async def events(call: ControlCall, *, group: str | None, unasked_since: float |
         matching = (name for name in sorted(known) if fnmatchcase(name, group))  # `requests` takes patterns
         meant = misspelling_of(group, known) or next(matching, None)
         if meant and not await is_known(call, "group", group):
-            call.warnings.append(f"events: group {group} has no events; did you mean {meant}?")
+            call.add_finding(Kind.MISTYPED_NAME, f"events: group {group} has no events; did you mean {meant}?")
     return rows
 
 

@@ -11,6 +11,7 @@ from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.findings import Kind
 from klamm.kproto.formats.metadata_records import RemoveDelegationTokenRecord
 from klamm.log.state_machine import Decision
 from klamm.runtime.steps import Pace, Work, in_parts, waited
@@ -45,7 +46,9 @@ async def expire_sessions(call: ControlCall, *, user: str, client_id: str) -> re
     await _mechanisms(call)
     for node in call.cluster.brokers:
         if call.cluster.state_of(node) == "paused":
-            call.warnings.append(f"expire_sessions has left out broker {node.serving.node_id}, which is paused")
+            call.add_finding(
+                Kind.PARTIAL_EFFECT, f"expire_sessions has left out broker {node.serving.node_id}, which is paused"
+            )
     count = sum(await call.cluster.run_unless_paused(_expire_matching, user, client_id))
     if not count:
         names = sorted({f"{each.identity.principal} from {each.client_id}" for each in await _sessions(call)})

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from klamm.control.call import Lifetime
 from klamm.control.disruptions.certificates import Rotations, end_expiry
+from klamm.findings import Kind
 
 if TYPE_CHECKING:
     import asyncio
@@ -56,9 +57,10 @@ async def release_all(call: ControlCall, **_: object) -> None:
 def hint_at_shared_failures(call: ControlCall, control: str) -> None:
     """Say which failures of a shared fixture `control` is about to end."""
     if ended := [name for name, lifetime in _failures(call.cluster).items() if lifetime.is_needed_by_fixture]:
-        call.hints.append(
+        call.add_finding(
+            Kind.ENDED_FAILURE,
             f"{control} has ended {' and '.join(ended)}, which a class, module or session fixture has caused, so its "
-            f"tests now run without that failure. Cause it in a function fixture that runs after the {control}"
+            f"tests now run without that failure. Cause it in a function fixture that runs after the {control}",
         )
 
 

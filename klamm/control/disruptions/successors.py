@@ -12,6 +12,7 @@ from klamm.client.completeness import partition_names
 from klamm.control.catching_up.isr import describe_behind, list_partitions
 from klamm.control.catching_up.stalled_followers import placements_of
 from klamm.control.errors import NotYet
+from klamm.findings import Kind
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -47,9 +48,10 @@ async def await_successors(call: ControlCall, node_id: int) -> set[TopicPartitio
         if needed and call.remaining_ms > spare_ms:
             raise NotYet(describe_behind(needed, {}))
         if needed:
-            call.hints.append(
+            call.add_finding(
+                Kind.LOST_REPLICAS,
                 f"node {node_id} leaves too few in-sync replicas, because {describe_behind(needed, {})} yet. "
-                "Call wait with in_sync first, or pass a longer timeout"
+                "Call wait with in_sync first, or pass a longer timeout",
             )
         return {key for key, row in partitions.items() if row.leader_id == node_id and len(row.replicas) > 1}
 
@@ -96,7 +98,8 @@ async def hint_at_lost_leaders(call: ControlCall, node_id: int, led: Collection[
         return
     partitions = await call.retry(lambda: call.run_on_any_broker(list_partitions, None))
     if lost := [key for key in led if key in partitions and partitions[key].leader_id < 0]:
-        call.hints.append(
+        call.add_finding(
+            Kind.LOST_REPLICAS,
             f"there is no leader for {partition_names(lost)} until node {node_id} is back, "
-            "because no other replica was in sync"
+            "because no other replica was in sync",
         )

@@ -118,7 +118,7 @@ async def _catch_up(call: ControlCall) -> list[str]:
 
     waiting = call.cluster.new_call(_CATCH_UP_SHARE * call.timeout_s)
     await catch_up(waiting, finders.all_available)
-    return waiting.warnings
+    return [each.text for each in waiting.findings]
 
 
 async def _diagnose(

@@ -17,6 +17,7 @@ from klamm.control.requests.decoding import EntryDecoder, Request
 from klamm.control.requests.plain_form import names_topics
 from klamm.control.results import RequestLog
 from klamm.faults.reach import names_group
+from klamm.findings import Kind
 from klamm.kproto.apis import APIS
 from klamm.kproto.catalog import message_class
 from klamm.runtime.reply import Reply
@@ -85,7 +86,7 @@ async def requests(
     seen = await run_in_turns(call.cluster.clock, _list(logs, wanted, epoch_ms, log))
     for key, name in ("topic", topic), ("group", group), ("client_id", client_id):
         if name is not None and (meant := misspelling_of(name, seen[key])) and not await is_known(call, key, name):
-            call.warnings.append(f"requests: no request has {key}={name}; did you mean {meant}?")
+            call.add_finding(Kind.MISTYPED_NAME, f"requests: no request has {key}={name}; did you mean {meant}?")
     return log
 
 
@@ -133,7 +134,7 @@ async def _collect(
         gap += ". Pass `api` or `since` to ask for less"
         if complete:
             raise ControlError(CONFLICT, gap)
-        call.warnings.append(f"{gap}, or complete=false to accept that")
+        call.add_finding(Kind.PARTIAL_LIST, f"{gap}, or complete=false to accept that")
     call.waits_for("the log is still being decoded: pass `api`, `client_id` or `since` to decode less")
     return logs, epoch_ms, dropped
 

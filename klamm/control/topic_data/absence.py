@@ -18,6 +18,7 @@ from klamm.control.node_context import per_engine
 from klamm.control.tracking.ledger import Ledger, Stage
 from klamm.control.waiting.partitions import partitions_anywhere
 from klamm.control.waiting.record_counts import filled_twins, hint_at_other_topic
+from klamm.findings import Kind
 from klamm.kproto.errors import KafkaError
 from klamm.system.humanize import counted
 
@@ -63,7 +64,7 @@ async def recheck_before_reset(call: ControlCall) -> None:
     call.extend(_BEFORE_RESET_S + _LAST_STEP_S)
     await _repeat_all(own, call.cluster.singleton(Ledger).take_checks(None), kept=(Stage.TEST_RUNS, Stage.REPEATED))
     call.extend(-own.remaining_ms / 1000 - _LAST_STEP_S)
-    call.hints += own.hints
+    call.findings += own.findings
 
 
 async def _repeat_all(call: ControlCall, checks: list[AbsenceCheck], kept: tuple[Stage, ...]) -> results.Rechecked:
@@ -76,9 +77,10 @@ async def _repeat_all(call: ControlCall, checks: list[AbsenceCheck], kept: tuple
                 with contextlib.suppress(ControlError, KafkaError, NotYet):  # a broker or the request log is missing
                     await _repeat(attempt, check)
                     result["checks"] += check.stage is Stage.TEST_RUNS
-                    result["too_early"] += bool(attempt.hints)
-                    call.hints += [text for text in attempt.hints if text not in call.hints]
-                    if not attempt.hints and check.stage in kept:
+                    early = [each for each in attempt.findings if each.kind is not Kind.STALE_RESULT]
+                    result["too_early"] += bool(early)
+                    call.findings += early
+                    if not early and check.stage in kept:
                         stage = Stage.REPEATED if check.stage is Stage.TEST_RUNS else check.stage
                         call.cluster.singleton(Ledger).add_check(check._replace(stage=stage))
     return result
@@ -95,7 +97,7 @@ async def _repeat(call: ControlCall, check: AbsenceCheck) -> None:
     arrived = [] if is_unchanged else await _arrived_since(call, check)
     if missed := missed_records(check, arrived):
         if not await _are_expected(call, check, arrived, await _batches_since(call, check.time_ms)):
-            call.hints.append(_explanation(check, missed))
+            call.add_finding(Kind.EARLY_CHECK, _explanation(check, missed))
     elif not arrived and not any(check.positions.values()):
         await _hint_at_automatic_twin(call, check.topic)
 
@@ -109,7 +111,7 @@ async def _repeat_after_reset(call: ControlCall, check: AbsenceCheck) -> None:
     # The next test can have written input with an old timestamp, which its application copies.
     batches = await _batches_since(call, check.time_ms)
     if not any(batch.topic != check.topic and batch.timestamp_ms < check.time_ms for batch in batches):
-        call.hints.append(_explanation(check, missed))
+        call.add_finding(Kind.EARLY_CHECK, _explanation(check, missed))
 
 
 def _has_same_ends(context: NodeContext, positions: Mapping[TopicPartition, int]) -> Work[bool]:
@@ -174,9 +176,10 @@ async def _hint_at_automatic_twin(call: ControlCall, topic: str) -> None:
 
     fetched = {name for name, _ in (each.partition for each in await deliveries_since(call))}
     if unread := [name for name in twins if name not in fetched]:
-        call.hints.append(
+        call.add_finding(
+            Kind.RELATED_TOPIC,
             f"the test has checked the empty topic {topic}, but a client has created {unread[0]} by writing to it, and "
-            "nobody has read that. Check the name in the test and in the application"
+            "nobody has read that. Check the name in the test and in the application",
         )
 
 

@@ -15,6 +15,7 @@ from klamm.control.node_context import per_engine
 from klamm.control.topic_data.topics import existing_partitions
 from klamm.control.tracking.timeline import Timeline
 from klamm.control.waiting.waits import catch_up_with_group, group_lags, partitions_read
+from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
@@ -53,7 +54,9 @@ async def seek(
     is_unloaded = all(await call.run_on_brokers(_unload_shares, group))
     entries = call.cluster.singleton(Timeline).entries
     if not is_unloaded and any(each.control == "expel" and each.group == group for each in entries):
-        call.warnings.append(f"seek: Kafka keeps the old offsets of {group} while an expelled consumer is connected")
+        call.add_finding(
+            Kind.PARTIAL_EFFECT, f"seek: Kafka keeps the old offsets of {group} while an expelled consumer is connected"
+        )
     return await call.retry(lambda: group_offsets(call, group, topic))
 
 

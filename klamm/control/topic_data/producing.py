@@ -19,6 +19,7 @@ from klamm.control.seed import DECODED_LINE_ADVICE, implied_schema_parts
 from klamm.control.topic_data.plain_rows import plain_record
 from klamm.control.topic_data.records import schemas_of
 from klamm.control.topic_data.topics import check_not_internal, existing_partitions, partitions_text
+from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.metadata import MetadataRequest
@@ -136,7 +137,7 @@ async def produce(
     )
     encoded, doubt = await call.retry(lambda: call.run_on_any_broker(encode_rows, topic, rows))
     if doubt:
-        call.warnings.append(f"produce: {doubt}")
+        call.add_finding(Kind.CHANGED_VALUE, f"produce: {doubt}")
     if not encoded:
         return {"topic": topic, "records": [], "transactional_id": ""}
 

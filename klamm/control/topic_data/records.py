@@ -21,6 +21,7 @@ from klamm.control.results import Record
 from klamm.control.topic_data.topics import existing_partitions
 from klamm.control.tracking.ledger import AbsenceCheck, Ledger, keep_check
 from klamm.control.waiting.counting import committed_reader, held_back
+from klamm.findings import Kind
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
@@ -110,10 +111,10 @@ async def records(
         from klamm.control.record_filter import doubt_about
 
         if doubt := doubt_about(where):
-            call.warnings.append(f"records: {doubt}")
+            call.add_finding(Kind.ALWAYS_TRUE, f"records: {doubt}")
         # A wait that has ended has what it wanted, so a poison pill beside those records deserves no warning.
         if not wanted and (miss := await _doubt_about_misses(call, query, progress, has_found=bool(found))):
-            (call.hints if miss.is_hint else call.warnings).append(f"records: {miss.text}")
+            call.add_finding(Kind.MAYBE_BLIND_FILTER if miss.is_hint else Kind.BLIND_FILTER, f"records: {miss.text}")
     return found
 
 

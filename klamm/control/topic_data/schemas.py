@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
 from klamm.control.topic_data.records import schemas_of
+from klamm.findings import Kind
 from klamm.schemas.files.registering import body_with_references, register
 from klamm.schemas.lookup import NoSchemaError
 
@@ -31,7 +33,7 @@ async def register_schema(
 
 async def register_file(subject: str, loaded: LoadedSchema, call: ControlCall, **_: object) -> int:
     """Register a schema's files in place of a control, as `run_control` explains for `variant`."""
-    return await register_schema(call, subject, loaded, call.hints.append)
+    return await register_schema(call, subject, loaded, partial(call.add_finding, Kind.SCHEMA_NOTE))
 
 
 def _register(context: NodeContext, subject: str, schema: dict[str, Any] | LoadedSchema) -> Work[tuple[int, list[str]]]:

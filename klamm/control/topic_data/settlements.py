@@ -14,6 +14,7 @@ from klamm.control.requests.listing import run_in_turns
 from klamm.control.topic_data.positions import of_existing_group
 from klamm.control.topic_data.topics import existing_partitions
 from klamm.control.tracking.settlement_logs import SavedSettlements, collect_settlements, names_by_topic_id
+from klamm.findings import Kind
 
 if TYPE_CHECKING:
     from klamm.control import results
@@ -33,7 +34,9 @@ async def settlements(call: ControlCall, *, group: str, topic: str | None) -> re
     if not rows:
         await _check_names(call, group, topic)
     if gap:
-        call.warnings.append(f"settlements: the records of group {group} may be incomplete, because {gap}")
+        call.add_finding(
+            Kind.PARTIAL_LIST, f"settlements: the records of group {group} may be incomplete, because {gap}"
+        )
     drops = ((row.key, offset) for row in rows if row.outcome == "dropped" for offset in row.offsets)
     call.cluster.singleton(SavedSettlements).known_drops.update(drops)
     records = await run_in_turns(call.cluster.clock, _latest_of_each(rows, names))

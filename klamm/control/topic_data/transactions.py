@@ -8,6 +8,7 @@ from klamm.client import transactions
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX
 from klamm.control.requests.producers import is_producer_connected
+from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
@@ -23,9 +24,10 @@ _ENDED_MEANWHILE: Final = (errors.INVALID_PRODUCER_ID_MAPPING, errors.INVALID_TX
 async def end_transaction(call: ControlCall, *, transactional_id: str, commit: bool) -> results.EndedTransaction:
     # This is checked first, because a producer may disconnect as soon as it is fenced.
     if commit and _is_of_application(transactional_id) and await is_producer_connected(call, transactional_id):
-        call.warnings.append(
+        call.add_finding(
+            Kind.PARTIAL_COMMIT,
             f"end_transaction: the producer of {transactional_id} is still connected, so the commit may have published "
-            "only a part of its transaction, which Kafka never does. Kill the application first, or pass commit=false"
+            "only a part of its transaction, which Kafka never does. Kill the application first, or pass commit=false",
         )
     transaction = await call.retry(lambda: call.run_on_any_broker(_open_transaction, transactional_id))
     await call.retry(lambda: call.run_on_any_broker(_end, transaction, commit))

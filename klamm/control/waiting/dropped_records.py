@@ -6,6 +6,7 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from klamm.control.tracking.settlement_logs import SavedSettlements, collect_settlements, names_by_topic_id
+from klamm.findings import Kind
 from klamm.system.humanize import counted
 
 if TYPE_CHECKING:
@@ -38,8 +39,9 @@ async def hint_at_dropped(call: ControlCall, group_id: str, partitions: Collecti
     known_drops.update(new)
     (key, offset), deliveries = next(iter(new.items()))
     others = f", and {len(new) - 1} more" if len(new) > 1 else ""
-    call.hints.append(
+    call.add_finding(
+        Kind.DROPPED_RECORD,
         f"wait: share group {group_id} has not accepted all records. The broker has dropped offset {offset} of "
         f"{names[key.topic_id]}-{key.partition} after {counted(deliveries, 'delivery attempt')}{others}. "
-        "The control settlements shows each record's outcome"
+        "The control settlements shows each record's outcome",
     )

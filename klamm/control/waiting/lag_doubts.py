@@ -16,6 +16,7 @@ from klamm.control.requests.deliveries import GROUP_REQUESTS, deliveries_since, 
 from klamm.control.tracking.consumers import former_topics
 from klamm.control.tracking.ledger import Ledger
 from klamm.control.waiting.partitions import partitions_with_records
+from klamm.findings import Kind
 from klamm.kproto.errors import KafkaError
 from klamm.tuples import NamedTuple
 
@@ -59,9 +60,10 @@ async def _without_unfetched(call: ControlCall, state: results.GroupLag, allowed
     if not fetched & committed or (lag := sum(row["lag"] for row in own)) > allowed:
         return None
     others = partition_names(rows.keys() - committed - fetched)
-    call.warnings.append(
+    call.add_finding(
+        Kind.UNASSIGNED_PARTITIONS,
         f"wait: no consumer of group {group_id} has read {others} within {call.timeout_s:g} s, so the records there "
-        "were not counted. If that is intended, pass `topic` and `partition`. To count them, pass only `topic`"
+        "were not counted. If that is intended, pass `topic` and `partition`. To count them, pass only `topic`",
     )
     return {"group": group_id, "lag": lag, "partitions": own}
 
@@ -138,9 +140,11 @@ async def warn_if_nothing_was_read(
             _warn_of_skipped(call, group_id, skipped, reads)
         elif unread := unread_topics(twins, reads.of_anyone):
             own = next(name for name in sorted(own_topics) if misspelling_of(name, unread[:1]))
-            call.warnings.append(f"wait: group {group_id} reads the empty topic {own}, and not {unread[0]}")
+            call.add_finding(
+                Kind.WRONG_INPUT, f"wait: group {group_id} reads the empty topic {own}, and not {unread[0]}"
+            )
         elif not skipped and (unread := unread_topics(inputs, reads.of_anyone)):
-            call.hints.append(_unread_input(group_id, unread, own_topics))
+            call.add_finding(Kind.UNREAD_INPUT, _unread_input(group_id, unread, own_topics))
 
 
 def unread_topics(firsts: Mapping[TopicPartition, int], deliveries: Sequence[Delivery]) -> list[str]:
@@ -194,9 +198,12 @@ def _warn_of_skipped(call: ControlCall, group_id: str, skipped: Mapping[TopicPar
     facts = f"has fetched a record of {partition_names(skipped)}"
     way_out = "To read the existing records, set auto.offset.reset to earliest"
     if any(each.partition in skipped for each in reads.of_anyone):  # klamm infers whose fetch that was
-        call.hints.append(f"wait: group {group_id} has caught up, but only another client {facts}. {way_out}")
+        call.add_finding(
+            Kind.MAYBE_SKIPPED_INPUT,
+            f"wait: group {group_id} has caught up, but only another client {facts}. {way_out}",
+        )
     else:
-        call.warnings.append(f"wait: group {group_id} has caught up, but no client {facts}. {way_out}")
+        call.add_finding(Kind.SKIPPED_INPUT, f"wait: group {group_id} has caught up, but no client {facts}. {way_out}")
 
 
 async def _twins_with_records(call: ControlCall, own_topics: set[str]) -> dict[TopicPartition, int]:

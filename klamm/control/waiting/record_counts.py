@@ -18,6 +18,7 @@ from klamm.control.node_context import NodeContext
 from klamm.control.tracking.ledger import AbsenceCheck, Ledger, keep_check
 from klamm.control.waiting.counting import committed_reader, count_records, held_back
 from klamm.control.waiting.partitions import awaited_partitions, partitions_anywhere, partitions_with_records
+from klamm.findings import Kind
 from klamm.kproto.request import TopicPartition
 from klamm.metadata.controller.topic_names import invalid_name_reason
 from klamm.runtime.steps import Work
@@ -121,7 +122,9 @@ async def _warn_of_hidden_records(
     if unreplicated and not reason:
         reason = f"; a follower that is down or cut off holds back records in {partition_names(unreplicated)}"
     if reason:
-        call.warnings.append(f"wait: topic {limits.topic} may have more than {limits.most} records{reason}")
+        call.add_finding(
+            Kind.HIDDEN_RECORDS, f"wait: topic {limits.topic} may have more than {limits.most} records{reason}"
+        )
     return bool(reason)
 
 
@@ -132,7 +135,10 @@ async def _warn_of_typo(call: ControlCall, topic: str) -> bool:
     if not meant and (similar := misspelling_of(topic, names)):  # one other letter can make another word
         meant = await filled_twins(call, topic, [similar])
     if meant:
-        call.warnings.append(f"wait: topic {topic} is empty only because it does not exist; did you mean {meant[0]}?")
+        call.add_finding(
+            Kind.MISTYPED_TOPIC,
+            f"wait: topic {topic} is empty only because it does not exist; did you mean {meant[0]}?",
+        )
     return bool(meant)
 
 
@@ -140,9 +146,10 @@ async def hint_at_other_topic(call: ControlCall, topic: str) -> bool:
     """Give a hint if a topic with nearly the name of a missing one has records, as "a.DLT" for "a-dlq"."""
     if not (twins := await filled_twins(call, topic, await call.run_on_any_broker(topic_names))):
         return False
-    call.hints.append(
+    call.add_finding(
+        Kind.RELATED_TOPIC,
         f"wait: topic {topic} is empty only because it does not exist; did you mean {twins[0]}, which has records? "
-        f"If not, create {topic}"
+        f"If not, create {topic}",
     )
     return True
 

@@ -31,6 +31,7 @@ from klamm.control.waiting.dropped_records import hint_at_dropped
 from klamm.control.waiting.lag import Lag, explanations, lags_of
 from klamm.control.waiting.partitions import awaited_partitions, partitions_anywhere
 from klamm.control.waiting.record_counts import check_max_records, wait_for_records
+from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -84,7 +85,9 @@ async def wait(
         state = await wait_for_records(call, topic, partition, 1 if records is None else records)
         if records == 0 and state["records"]:
             way_out = "To assert that there is none, pass max_records=0"
-            call.warnings.append(f"wait: records=0 is a minimum, and topic {topic} has {state['records']}. {way_out}")
+            call.add_finding(
+                Kind.ZERO_MINIMUM, f"wait: records=0 is a minimum, and topic {topic} has {state['records']}. {way_out}"
+            )
         return state
     if in_sync and given <= {"in_sync", "topic"}:
         from klamm.control.waiting.in_sync import wait_until_in_sync
@@ -165,7 +168,7 @@ async def _wait_until_stable(
         if stable.unplaced:
             await _check_fetched(call, group_id, stable)
         if stable.warning:
-            call.warnings.append(f"wait: {stable.warning}")
+            call.add_finding(Kind.ABSENT_MEMBER, f"wait: {stable.warning}")
         return stable.state
 
     try:
@@ -188,7 +191,10 @@ async def _check_missing_group(call: ControlCall, group_id: str) -> None:
     way_out = "if that is intended, pass missing_ok, or in Java call awaitEmptyOrMissingGroup"
     if meant and is_clear_typo(group_id, meant):
         raise ControlError(NOT_FOUND, f"group {group_id} does not exist{question} ({way_out})")
-    call.warnings.append(f"wait: group {group_id} has no members only because it does not exist{question} ({way_out})")
+    call.add_finding(
+        Kind.MISSING_GROUP,
+        f"wait: group {group_id} has no members only because it does not exist{question} ({way_out})",
+    )
 
 
 def _groups_with_members(context: NodeContext) -> Work[list[str]]:

@@ -12,6 +12,7 @@ from klamm import testing
 from klamm.control.arguments import duration_ms
 from klamm.control.errors import ApplicationError
 from klamm.control.units import doubt_about_seconds
+from klamm.findings import Kind
 from klamm.system import real_time
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd
 from klamm.testing.doubts import warn, warn_if_caught
@@ -100,7 +101,10 @@ class Application:
 
     def _warn_if_crashed(self) -> None:
         if self._has_reported_crash:
-            warn(f"the test has passed while {self._name} was not running, because it has crashed in an earlier test")
+            warn(
+                Kind.EARLIER_CRASH,
+                f"the test has passed while {self._name} was not running, because it has crashed in an earlier test",
+            )
 
     @property
     def output(self) -> str:
@@ -113,7 +117,10 @@ class Application:
         output = command.output
         if command.is_output_cut:
             way_out = "To search all of it, let the command print less, or write to a file"
-            warn(f"the output of {self._name} lacks its beginning, because it is too long. {way_out}", may_raise=False)
+            warn(
+                Kind.LOST_BEGINNING,
+                f"the output of {self._name} lacks its beginning, because it is too long. {way_out}",
+            )
         return output
 
     @property
@@ -163,7 +170,7 @@ class Application:
         launch.doubts.clear()
         self.raise_crash()
         if doubt and launch.error is None and self._has_stop_warnings:
-            warn(f"klamm cannot tell whether {self._name} has shut down cleanly: {doubt}")
+            warn(Kind.DOUBTFUL_SHUTDOWN, f"klamm cannot tell whether {self._name} has shut down cleanly: {doubt}")
         elif was_running and launch.left_group and launch.error is None and self._has_stop_warnings:
             self._warn_of_departure(launch.left_group)
 
@@ -175,7 +182,7 @@ class Application:
                 f"{self._name} has kept running after some consumer had left group {group}. If that consumer was its "
                 "own, an error may have ended its task or thread. Otherwise pass stop_warnings=False"
             )
-            warn(text, may_raise=False)  # the consumer may be the test's
+            warn(Kind.LEFT_GROUP, text)  # the consumer may be the test's
 
     def kill(self) -> None:
         """Kill a command and its child processes with SIGKILL. Does nothing if it is not running."""
@@ -300,7 +307,7 @@ class Application:
             if error is None or _is_skip(error):
                 raise
             error.add_note(f"Also, {self._name} has failed: {later!r}")
-            warn_if_caught(f"{self._name} has failed while its block raised {error!r}: {later!r}")
+            warn_if_caught(Kind.HIDDEN_FAILURE, f"{self._name} has failed while its block raised {error!r}: {later!r}")
 
     async def __aenter__(self) -> Self:
         return self
@@ -313,7 +320,7 @@ class Application:
 def _seconds(timeout: Duration) -> float:
     __tracebackhide__ = True
     if doubt := doubt_about_seconds("timeout", timeout):
-        warn(doubt, may_raise=False)
+        warn(Kind.DURATION_UNIT, doubt)
     return duration_ms("timeout", timeout) / 1000
 
 

@@ -12,7 +12,9 @@ from uuid import UUID
 import fastavro
 import pytest
 
+from klamm.findings import Kind
 from klamm.testing import Cluster, ControlError, ControlTimeoutError, KlammWarning
+from tests.finding_kinds import fails_with
 from tests.schemas.converting import Converter, logical, record
 
 pytestmark = [
@@ -261,5 +263,5 @@ def test_python_types_reach_a_node_in_a_child_process():
     with Cluster(registry=True, process=True, seed=seed) as cluster:
         assert (offsets(cluster, "t", value={"f": NOON}), offsets(cluster, "t", value={"f": b"a"})) == ([0], [1])
         assert (received(cluster, kind, NOON), received(cluster, MONEY, Decimal(1))) == (NOON, 1)
-        with pytest.raises(KlammWarning, match="has no time zone"):
+        with fails_with(Kind.CHANGED_VALUE, "time zone"):
             received(cluster, kind, datetime(2026, 3, 4))
