@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import concurrent.futures.thread  # noqa: F401  # see _before_fork
 import contextlib
 import os
 import sys
-import threading
 from collections.abc import Callable, Collection, Iterator, Mapping, MappingView, Sequence
 from functools import partial
-from operator import index
 from types import MappingProxyType, TracebackType
-from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
-from weakref import WeakKeyDictionary
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from klamm import testing
 from klamm.control.declarations import Controls, Duration, Settings
@@ -26,16 +22,17 @@ from klamm.server.config.sources.profiles import TEST
 from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.system.humanize import noun_for
-from klamm.testing import fake_files
-from klamm.testing.cluster_thread import ClusterThread, NodeStatus
+from klamm.testing import fake_files, forks
+from klamm.testing.cluster_thread import ClusterThread
 from klamm.testing.imports import when_imported
-from klamm.testing.logs import THREAD_NAME
+from klamm.testing.nodes import TIMEOUT_S, real_files, refuse_on_kafka, skip
+from klamm.testing.nodes import ClusterNode as ClusterNode
+from klamm.testing.options import as_integer, as_number, check_inline_seed, kafka_of, start_timeout_s
 from klamm.testing.threads import in_background, is_in_event_loop, on_cancel, patched_by_greenlets
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
     from klamm.control.dispatch import Implementation
-    from klamm.engine.choice import KafkaChoice
     from klamm.presets.preset import Preset
     from klamm.testing.aio import AsyncControls
     from klamm.testing.applications.application import Application
@@ -43,13 +40,6 @@ if TYPE_CHECKING:
     from klamm.testing.cluster_process import ClusterProcess
     from klamm.testing.rule_checks import RuleChecks
 
-TIMEOUT_S: Final = 30.0
-"""The timeout of the requests that `Cluster` itself sends, and the default for a predicate on Apache Kafka."""
-_CLIENT_ID: Final = "klamm-node-test"
-"""The client id of the requests that `Cluster` itself sends.
-
-The broker treats requests with this id as its own, and so applies no fault rules to them.
-"""
 _SHARED_DESCRIPTORS_MIN: Final = 1024
 """The minimum limit on open files for running a cluster in the test's process.
 
@@ -59,103 +49,6 @@ With a lower limit, the cluster runs in a child process, so that it cannot use u
 
 class InvalidArgumentError(ClusterError, ValueError):
     """An argument of `Cluster` is invalid. Tests may catch it as either of its base classes."""
-
-
-class ClusterNode:
-    """One node of a running cluster, as found in `Cluster.nodes`. It keeps its ports and its data across restarts.
-
-    Example:
-        ```python
-        node = cluster.nodes[cluster.leader("orders")]
-        node.kill()
-        node.start()
-        ```
-    """
-
-    def __init__(self, host: ClusterThread | ClusterProcess, node: NodeStatus) -> None:
-        self.node_id = node.serving.node_id
-        self.roles = tuple(node.plan.roles)
-        """The node's roles: "broker", "controller", or both."""
-        self._host, self._owner = host, os.getpid()
-
-    @property
-    def _node(self) -> NodeStatus:
-        return self._host.nodes()[self.node_id]
-
-    @property
-    def bootstrap_servers(self) -> str:
-        """The address of this node: "host:port"."""
-        return self._node.serving.address
-
-    @property
-    def urls(self) -> Mapping[str, str]:
-        """The URLs of the node's HTTP services, by name: "registry", "rest", "metrics" and "console"."""
-        return self._node.serving.urls
-
-    @property
-    def pid(self) -> int:
-        """The id of the process that runs the node."""
-        if not self._node.serving.pid:
-            _not_offered("pid is not offered with Kafka in a container: choose the provider jars")
-        return self._node.serving.pid
-
-    @property
-    def is_running(self) -> bool:
-        return self._node.is_running
-
-    def _connect(self) -> Client:
-        """Return a super user client for this node. Raises ClusterError if another cluster answers at its address."""
-        from klamm.client.blocking import Client
-        from klamm.server.security.node_secret import node_login, secret_from
-
-        status = self._node
-        plan, serving = status.plan, status.serving
-        login = node_login(secret_from(plan.environ)) if plan.address_for_nodes else None
-        with contextlib.ExitStack() as on_error:
-            address = plan.address_for_nodes or serving.address
-            client = on_error.enter_context(
-                Client([address], real_time, timeout_s=TIMEOUT_S, client_id=_CLIENT_ID, login=login)
-            )
-            if (other := client.metadata().cluster_id) != serving.cluster_id:
-                raise ClusterError(f"{serving.address} belongs to another cluster, {other}; it was not changed")
-            on_error.pop_all()
-        return client
-
-    def start(self) -> None:
-        """Start the node after `stop` or `kill`, and wait until it serves. Raises ClusterError if it is running.
-
-        No node can serve without a majority of the controllers. In that case the node keeps starting in the background,
-        and the call that completes the majority waits for it.
-        """
-        self._check(is_running=False)
-        with _real_files(self._host):
-            self._host.start_node(self.node_id)
-
-    def stop(self) -> None:
-        """Stop the node cleanly, like SIGTERM: other brokers take over first.
-
-        Raises ClusterError if it is not running.
-        """
-        self._check(is_running=True)
-        with _real_files(self._host):
-            self._host.stop_node(self.node_id)
-
-    def kill(self) -> None:
-        """Stop the node immediately, like SIGKILL. Raises ClusterError if it is not running."""
-        self._check(is_running=True)
-        self._host.kill_node(self.node_id)
-
-    def restart(self) -> None:
-        """Stop the node cleanly, and start it again."""
-        self.stop()
-        self.start()
-
-    def _check(self, *, is_running: bool) -> None:
-        if os.getpid() != self._owner:
-            raise ClusterError(f"only the process that started the cluster can stop and start node {self.node_id}")
-        if self.is_running is not is_running:
-            state = "already running" if self.is_running else "not running: call start() first"
-            raise ClusterError(f"node {self.node_id} is {state}")
 
 
 class Cluster(Controls["testing.Fault"]):
@@ -257,15 +150,15 @@ class Cluster(Controls["testing.Fault"]):
     ) -> None:
         fake_files.prepare()
         services = {"registry": registry, "rest": rest, "metrics": metrics, "console": console, "http": http}
-        ports: dict[str, Any] = {name: _number(given) for name, given in services.items()}
+        ports: dict[str, Any] = {name: as_number(given) for name, given in services.items()}
         self._spec = ClusterSpec(
-            brokers=_number(brokers),
-            controllers=_number(controllers),
+            brokers=as_number(brokers),
+            controllers=as_number(controllers),
             profile=profile,
             settings=setting_texts(config or {}),
             data_dir=os.fspath(data_dir) if data_dir else None,
             memory=not data_dir,
-            port=_number(port),
+            port=as_number(port),
             secure=secure,
             http_origins=http_origins,
             http_hosts=http_hosts,
@@ -283,9 +176,9 @@ class Cluster(Controls["testing.Fault"]):
         try:
             self._kafka = kafka_of(engine, provider, kafka_home)
             self._spec.check_as_arguments()
-            _check_inline_seed(self._spec)
+            check_inline_seed(self._spec)
             testing.hook.fails_on_warnings()  # refuse an invalid value now, and not with the first warning
-            self._start_timeout_s = _start_timeout_s(start_timeout)
+            self._start_timeout_s = start_timeout_s(start_timeout)
         except (ValueError, OSError, ControlError) as error:
             raise InvalidArgumentError(str(error)) from None
         self._spec = self._spec._replace(features=dict(self._spec.features))  # a plain dict, so that it can be pickled
@@ -441,7 +334,7 @@ class Cluster(Controls["testing.Fault"]):
                 from klamm.engine.choice import not_offered
 
                 if reason := not_offered(self._spec):
-                    _not_offered(reason)
+                    refuse_on_kafka(reason)
             fake_files.prepare()
             when_imported(fake_files.PATCHER_MODULE, fake_files.prepare)
             when_imported("time_machine", real_time.bypass_python)
@@ -456,7 +349,7 @@ class Cluster(Controls["testing.Fault"]):
                 )
             self._host = host
             self._owner = os.getpid()
-            _RUNNING[host] = self._owner
+            forks.RUNNING[host] = self._owner
             self._nodes = {node_id: ClusterNode(host, node) for node_id, node in host.nodes().items()}
             for watcher in testing.hook.watchers:
                 watcher.started(self)
@@ -515,8 +408,8 @@ class Cluster(Controls["testing.Fault"]):
         finally:
             host, self._host = self._host, None
             if host is not None and os.getpid() == self._owner:
-                _RUNNING.pop(host, None)
-                with _real_files(host):
+                forks.RUNNING.pop(host, None)
+                with real_files(host):
                     host.stop()
 
     def __enter__(self) -> Self:
@@ -595,7 +488,7 @@ class Cluster(Controls["testing.Fault"]):
 
         stop_timeout_s = duration_ms("stop_timeout", stop_timeout) / 1000
         if stop_status is not None:
-            stop_status = _integer("stop_status", stop_status)
+            stop_status = as_integer("stop_status", stop_status)
         supervisor = self._supervisor = self._supervisor or Supervisor(
             self._control, has_group_events=self._kafka is None
         )
@@ -733,17 +626,15 @@ class Cluster(Controls["testing.Fault"]):
         host = self._running()
         if os.getpid() != self._owner:
             if name in ("reset", "create_topic"):
-                from klamm.testing import forks
-
                 return forks.call(host, name, arguments)
             raise ClusterError(f"only the process that started the cluster can call {name}; others use control=True")
         # Pause pyfakefs only to start a node. During other controls, such as a wait, the application keeps running.
-        with _real_files(host) if name in ("node", "end_outage") else contextlib.nullcontext():
+        with real_files(host) if name in ("node", "end_outage") else contextlib.nullcontext():
             try:
                 result = host.control(name, arguments, variant)
             except ControlError as error:
                 if error.status == NOT_OFFERED:
-                    _skip(error.message)
+                    skip(error.message)
                 raise
         if not isinstance(result, Warned):
             return result
@@ -782,93 +673,8 @@ class Cluster(Controls["testing.Fault"]):
         raise ClusterError("no broker of the cluster is running: start one with cluster.nodes[id].start()")
 
 
-_RUNNING: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", int]()
-"""The running clusters, each with the id of the process that started it."""
-
-
-def _before_fork() -> None:
-    """Prepare the clusters of this process, so that a forked child can call `reset()` and `create_topic()`.
-
-    This hook must run before the fork hook of `concurrent.futures.thread`, which takes a lock that a cluster's event
-    loop may need. That order is guaranteed, because that module is imported first, and before-fork hooks run in reverse
-    order of registration.
-    """
-    if threading.current_thread().name == THREAD_NAME:  # a cluster cannot wait for its own event loop
-        return
-    for host, owner in list(_RUNNING.items()):
-        if owner == os.getpid():
-            from klamm.testing import forks
-
-            forks.open_port(host)
-
-
-if sys.platform != "win32":
-    os.register_at_fork(before=_before_fork)
-
-
 def _is_wait(name: str, arguments: Mapping[str, Any]) -> bool:
     """Return whether a control waits for the application. With 0 hits, `wait` only reads the state of a rule."""
     if name == "records":
         return bool(arguments.get("count")) or arguments.get("where") is not None
     return name == "wait" and arguments.get("hits") != 0
-
-
-def _number(value: Any) -> Any:
-    """Convert a string of digits to an int. Other values are returned unchanged, for the spec to check."""
-    return int(value) if isinstance(value, str) and value.isascii() and value.strip().isdigit() else value
-
-
-def _integer(name: str, value: Any) -> int:
-    try:
-        return index(_number(value))
-    except TypeError:
-        raise TypeError(f"{name} must be a whole number, not {value!r}") from None
-
-
-def _check_inline_seed(spec: ClusterSpec) -> None:
-    """Validate the seed, topics and groups that are given as Python data. Raises ValueError or OSError."""
-    if isinstance(spec.seed, Mapping) or spec.groups or any(isinstance(each, Mapping) for each in spec.topics):
-        from klamm.launch.initial_topics import initial_seed
-
-        initial_seed(spec, {})
-
-
-def _start_timeout_s(given: Duration | None) -> float | None:
-    """Return `start_timeout` in seconds. Raises ControlError."""
-    if given is None:
-        return None
-    from klamm.control.arguments import duration_ms
-
-    return duration_ms("start_timeout", given) / 1000
-
-
-def kafka_of(engine: object, provider: object, home: object) -> KafkaChoice | None:
-    """Return the Kafka release and provider that these arguments and pytest's options select. Raises ValueError.
-
-    Returns None if the engine is klamm.
-    """
-    given = {"engine": engine, "provider": provider, "kafka_home": home}
-    given = {name: value for name, value in given.items() if value is not None}
-    if given in ({}, {"engine": "klamm"}) and (given or not testing.hook.engine_choice):
-        return None
-    from klamm.engine.choice import kafka_choice
-
-    return kafka_choice(given, testing.hook.engine_choice)
-
-
-def _skip(reason: str) -> None:
-    """Skip the current test, if it runs under pytest."""
-    for watcher in testing.hook.watchers:
-        watcher.lacks(reason)
-
-
-def _not_offered(reason: str) -> NoReturn:
-    _skip(reason)
-    raise ControlError(NOT_OFFERED, reason)
-
-
-def _real_files(host: ClusterThread | ClusterProcess) -> contextlib.AbstractContextManager[None]:
-    """Pause pyfakefs during a block in which the cluster's thread uses files or starts processes through the standard
-    library.
-    """
-    return fake_files.paused() if isinstance(host, ClusterThread) else contextlib.nullcontext()

@@ -7,12 +7,16 @@ URL.
 
 from __future__ import annotations
 
+import concurrent.futures.thread  # noqa: F401  # see _before_fork
 import contextlib
-import json
+import os
+import sys
+import threading
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
 from klamm.control.errors import TIMED_OUT, ClusterError, ControlError, ControlTimeoutError
+from klamm.testing.logs import THREAD_NAME
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -36,6 +40,7 @@ def open_port(host: ClusterThread | ClusterProcess) -> None:
 
 def call(host: ClusterThread | ClusterProcess, name: str, arguments: Mapping[str, Any]) -> Any:
     """Run a control from a forked child. Raises ControlError if it fails, and ClusterError if it cannot be sent."""
+    import json
     from http.client import HTTPConnection, HTTPException
     from urllib.parse import urlsplit
 
@@ -59,3 +64,25 @@ def call(host: ClusterThread | ClusterProcess, name: str, arguments: Mapping[str
         error_class = ControlTimeoutError if response.status == TIMED_OUT else ControlError
         raise error_class(response.status, result["error"], result.get("saw"))
     return result
+
+
+RUNNING: Final = WeakKeyDictionary["ClusterThread | ClusterProcess", int]()
+"""The running clusters, each with the id of the process that started it."""
+
+
+def _before_fork() -> None:
+    """Prepare the clusters of this process, so that a forked child can call `reset()` and `create_topic()`.
+
+    This hook must run before the fork hook of `concurrent.futures.thread`, which takes a lock that a cluster's event
+    loop may need. That order is guaranteed, because that module is imported first, and before-fork hooks run in reverse
+    order of registration.
+    """
+    if threading.current_thread().name == THREAD_NAME:  # a cluster cannot wait for its own event loop
+        return
+    for host, owner in list(RUNNING.items()):
+        if owner == os.getpid():
+            open_port(host)
+
+
+if sys.platform != "win32":
+    os.register_at_fork(before=_before_fork)

@@ -13,7 +13,7 @@ import pytest
 from klamm.kproto.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 from klamm.system import real_time
 from klamm.testing import Cluster
-from klamm.testing.plugin import _Watcher
+from klamm.testing.plugin_watcher import PytestWatcher
 from klamm.testing.wire import WireClient
 
 TESTS = """
@@ -24,7 +24,7 @@ def loaders():
 
 def test_without_a_cluster(pytestconfig):
     assert not pytestconfig.pluginmanager.has_plugin("klamm-sections")
-    assert sorted(loaders()) == ["klamm", "klamm.testing", "klamm.testing.plugin"]
+    assert sorted(loaders()) == ["klamm", "klamm.testing", "klamm.testing.plugin", "klamm.testing.plugin_watcher"]
 
 def test_with_a_cluster(klamm_cluster):
     klamm_cluster.report()
@@ -334,7 +334,7 @@ def test_async_with_needs_no_loop_of_asyncio() -> None:
 )
 def test_a_report_has_the_first_request_of_a_test_and_none_of_the_previous_test(monkeypatch, step_ns):
     """Tests on a shared cluster can follow each other within one millisecond, or one step of the wall clock."""
-    watcher = _Watcher(pytest.PytestPluginManager())
+    watcher = PytestWatcher(pytest.PytestPluginManager(), lambda _: [])
     with Cluster() as cluster:
         watcher.started(cluster)
         monkeypatch.setattr(real_time, "time_ns", lambda: time.time_ns() // step_ns * step_ns)

@@ -209,7 +209,7 @@ def test_doubtful_rule_of_another_process():
 
 
 def lack():
-    testing.cluster._not_offered("Kafka lacks events")
+    testing.nodes.refuse_on_kafka("Kafka lacks events")
 
 
 def test_wrong_before_a_skip(cluster):
