@@ -14,6 +14,7 @@ from typing import Any, Final, get_args
 
 from klamm.control.declarations import GroupType, KeptKind, NodeAction, TransactionState
 from klamm.control.errors import BAD_ARGUMENT, ControlError
+from klamm.control.scopes import Outcome, ScopeKind
 from klamm.control.units import doubt_about_seconds, refusal_of_during
 from klamm.findings import Finding, Kind
 from klamm.system.durations import DURATIONS, parse_duration_ms
@@ -80,7 +81,7 @@ def _string(name: str, value: object) -> str:
     return value
 
 
-def _whole_number(name: str, value: object) -> int:
+def whole_number(name: str, value: object) -> int:
     number = int(value) if isinstance(value, str) and re.fullmatch("[0-9]{1,19}", value) else value
     if type(number) is not int or not 0 <= number <= _INT_MAX:
         raise _refused(name, "a whole number from 0", value)
@@ -114,7 +115,7 @@ def _settings(name: str, value: object) -> dict[str, str]:
 
 
 def _snapshot_id(name: str, value: object) -> int:
-    return _whole_number(name, value.get("id") if isinstance(value, dict) else value)
+    return whole_number(name, value.get("id") if isinstance(value, dict) else value)
 
 
 def _as_given(name: str, value: object) -> object:
@@ -168,7 +169,7 @@ def _timestamp(name: str, value: object, others: str = "whole milliseconds since
 
     try:
         is_time = isinstance(value, datetime) or (isinstance(value, str) and not value.isdecimal())
-        return _whole_number(name, time_ms(value) if is_time else value)  # type: ignore[arg-type]
+        return whole_number(name, time_ms(value) if is_time else value)  # type: ignore[arg-type]
     except (ValueError, OverflowError, OSError, ControlError):
         raise _refused(name, f"{others}, a datetime, or a time such as 2026-12-24T18:00:00Z", value) from None
 
@@ -203,7 +204,7 @@ def _decoding(name: str, value: object) -> bool | str:
 
 CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
     "str": _string,
-    "int": _whole_number,
+    "int": whole_number,
     "bool": _boolean,
     "Duration": _duration,
     "Settings": _settings,
@@ -211,7 +212,7 @@ CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
     "NodeAction": partial(_one_of, get_args(NodeAction)),
     "GroupType": partial(_one_of, get_args(GroupType)),
     "FaultAction": _string,  # the rule parser checks it, with the other keys
-    "FaultHandle | int": _whole_number,
+    "FaultHandle | int": whole_number,
     "results.SnapshotId | int": _snapshot_id,
     "RecordData": _as_given,  # `produce` converts records in steps, because there may be many
     "Iterable[RecordData]": _items,
@@ -225,6 +226,8 @@ CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
     "TransactionState": partial(_one_of, get_args(TransactionState)),
     "ApiNames": _api_names,
     "Decoding": _decoding,
+    "ScopeKind": partial(_one_of, get_args(ScopeKind)),
+    "Outcome": partial(_one_of, get_args(Outcome)),
 }
 """The converter for each annotation that a declaration may use. A converter gets the argument's name and value."""
 

@@ -30,6 +30,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Literal, ParamSpec, Protocol, TypeAlias, TypeVar, overload
 
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.scopes import Lifetime, Scopes
 from klamm.findings import Finding, Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -39,6 +40,7 @@ from klamm.system.collector import without_frames
 if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
+    from klamm.control.declarations import Declaration
     from klamm.control.node_context import NodeContext
     from klamm.control.seed import Seed
     from klamm.faults.rules import Rule
@@ -116,25 +118,14 @@ class NodePlans(Protocol):
         """Give a broker other ports for clients, and restart it in the block. Raises ControlError."""
 
 
-class Lifetime:
-    """When a failure began, and which shared fixture has caused it, if any. See `disruptions/recovery.py`."""
-
-    def __init__(self, began_ms: int) -> None:
-        self.began_ms = began_ms
-        self.fixture_began_ms: int | None = None
-        self.is_needed_by_fixture = False
-        """Whether that fixture's teardown has not begun yet, so that further tests may rely on the failure."""
-
-
 class Disturbance:
     """The pause or isolation of a node. The node is "returning" from its end until it has caught up.
 
     `repeated` is what `ControlledCluster.repeated` had at the beginning, and so shows what the node has missed since.
     """
 
-    def __init__(self, state: NodeState, repeated: Mapping[Hashable, object], began_ms: int) -> None:
-        self.state, self.repeated = state, repeated
-        self.lifetime = Lifetime(began_ms)
+    def __init__(self, state: NodeState, repeated: Mapping[Hashable, object], lifetime: Lifetime) -> None:
+        self.state, self.repeated, self.lifetime = state, repeated, lifetime
         self.is_released = False
         """Whether the node runs and connects again."""
         self.return_task: asyncio.Task[None] | None = None
@@ -164,6 +155,7 @@ class ControlledCluster:
     def __init__(self, nodes: Iterable[ControlledNode], clock: Clock) -> None:
         self.clock = clock
         self.nodes = {node.serving.node_id: node for node in nodes}
+        self.scopes = Scopes()
         self.exclusive = asyncio.Lock()
         self.repeated: dict[Hashable, tuple[Callable[..., Any], Sequence[Any]]] = {}
         """The functions, with their arguments, to run inside every broker after it restarts."""
@@ -238,11 +230,11 @@ class ControlledCluster:
         kept: R = self._singletons[kind]
         return kept
 
-    def check_offered(self, name: str) -> None:
-        """Raise ControlError if the cluster's engine lacks the control `name`."""
+    def check_offered(self, control: Declaration) -> None:
+        """Raise ControlError if the cluster's engine lacks a control."""
 
-    def offered(self, name: str, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
-        """Return the coroutine that implements the control `name`; `function` is klamm's own implementation.
+    def offered(self, control: Declaration, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+        """Return the coroutine that implements a control; `function` is klamm's own implementation.
 
         The Kafka engine overrides some controls, and raises ControlError for those it lacks.
         """
@@ -371,6 +363,8 @@ class ControlCall:
 
     def __init__(self, cluster: ControlledCluster, timeout_s: float) -> None:
         self.cluster = cluster
+        self.scope = cluster.scopes.own
+        """The scope that owns what this call causes and checks."""
         self.timeout_s = timeout_s
         self.has_default_timeout = False
         self._deadline_ms = cluster.clock.monotonic_ms() + 1000 * timeout_s

@@ -24,8 +24,9 @@ def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:
             value = remaining.pop(0)
         elif not equals:
             key, value = CONTROLS[name].first, word
-            if name == "node" and word.isdecimal():  # as in Python: `node 2 pause`
-                key = "id"
+            leading = CONTROLS[name].parameters[:1]
+            if word.isdecimal() and leading and leading[0].annotation == "int":  # as in Python: `node 2 pause`
+                key = leading[0].name
             if not key or key in arguments:
                 raise ValueError(f"{word!r} must have the form NAME=VALUE")
         key = key.replace("-", "_")
@@ -37,8 +38,7 @@ def parse_arguments(name: str, words: Sequence[str]) -> dict[str, Any]:
             raise ValueError(_MIXED_HEADERS)
         else:
             arguments[key] = value
-    if name == "produce":
-        _parse_json_values(arguments)
+    _parse_json_values(arguments)
     return arguments
 
 

@@ -12,6 +12,7 @@ import inspect
 import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from enum import Enum, auto
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeAlias, TypedDict, TypeVar, Unpack, cast, overload
 
@@ -98,15 +99,61 @@ class RuleKeys(TypedDict, total=False):
     control: str | Mapping[str, Any]
 
 
+class Effect(Enum):
+    """What a control does to the cluster, where other code has to allow for that."""
+
+    WRITE = auto()
+    DELETE_RECORDS = auto()
+    COMPACT = auto()
+    EXPEL = auto()
+    REBALANCE = auto()
+    EXPIRE_TOKENS = auto()
+    START_NODES = auto()
+    ADD_RULE = auto()
+    UNDO = auto()
+    SNAPSHOT = auto()
+    RESET = auto()
+    RESTORE = auto()
+
+
 class Declaration(NamedTuple):
-    """A method of `Controls`, with the options of its `@control` decorator."""
+    """A control's method and its properties, which are the arguments of `@control`. No code compares its name."""
 
     method: Callable[..., Any]
     module: str
-    first: str
-    is_exclusive: bool
-    is_cancellable: bool
-    deletes: bool
+    """The module in `klamm.control` that implements it, with a coroutine of the same name.
+
+    That coroutine gets a `ControlCall`, and all arguments except `timeout` by keyword, checked and with their defaults.
+    """
+    first: str = ""
+    """The argument that needs no name on a command line, as in `klamm control compact orders`."""
+    effect: Effect | None = None
+    is_exclusive: bool = False
+    """Whether it changes the whole cluster, and so waits for other exclusive controls."""
+    is_cancellable: bool = True
+    """False if it changes the cluster in several steps, and so must not be interrupted."""
+    deletes: bool = False
+    """Whether it deletes data, so that `klamm control` must be sure that it has the right cluster."""
+    listing: Literal["before", "after", "if it fails", "never"] = "before"
+    """When it enters the timeline. A change is listed before its effects, and a wait after what it has waited for."""
+    awaits: Callable[[Mapping[str, Any]], bool] | None = None
+    """For a control that can wait for the application: returns whether a call with these arguments does."""
+    is_explained: bool = False
+    """Whether the report looks for the cause of its failure."""
+    works_in_forks: bool = False
+    flags: tuple[str, ...] = ()
+    """The boolean arguments that only `Cluster` and the packages pass. The implementation explains them."""
+
+    @property
+    def name(self) -> str:
+        return self.method.__name__
+
+    @property
+    def rolls_back(self) -> bool:
+        return self.effect in (Effect.RESET, Effect.RESTORE)
+
+    def is_wait(self, arguments: Mapping[str, Any]) -> bool:
+        return self.awaits is not None and self.awaits(arguments)
 
     @property
     def summary(self) -> str:
@@ -124,22 +171,11 @@ class Declaration(NamedTuple):
 CONTROLS: Final[dict[str, Declaration]] = {}
 
 
-def control(
-    module: str, first: str = "", *, is_exclusive: bool = False, is_cancellable: bool = True, deletes: bool = False
-) -> Callable[[Method], Method]:
-    """Declare a method as a control, and give it a body that runs the control.
-
-    Args:
-        module: The module in `klamm.control` that implements it, with a coroutine of the same name. That coroutine
-            gets a `ControlCall`, and all arguments except `timeout` by keyword, checked and with their defaults.
-        first: The argument that needs no name on a command line, as in `klamm control compact orders`.
-        is_exclusive: Whether it changes the whole cluster, and so waits for other exclusive controls.
-        is_cancellable: False if it changes the cluster in several steps, and so must not be interrupted.
-        deletes: Whether it deletes data, so that `klamm control` must be sure that it has the right cluster.
-    """
+def control(module: str, first: str = "", **properties: Any) -> Callable[[Method], Method]:
+    """Declare a method as a control, and give it a body that runs the control. See `Declaration` for the arguments."""
 
     def declare(method: Method) -> Method:
-        CONTROLS[method.__name__] = Declaration(method, module, first, is_exclusive, is_cancellable, deletes)
+        declaration = CONTROLS[method.__name__] = Declaration(method, module, first, **properties)
 
         @wraps(method)
         def run(self: Controls[Any], /, *positional: Any, **named: Any) -> Any:
@@ -151,13 +187,21 @@ def control(
                 raise TypeError(f"{error}; it takes {', '.join(parameters)}") from None
             arguments = dict(zip(parameters, positional, strict=False)) | named
             try:
-                return self._run_control(method.__name__, {"timeout": parameters["timeout"].default} | arguments)
+                return self._call_declared(declaration, {"timeout": parameters["timeout"].default} | arguments)
             except ClusterError as error:
                 raise error.with_traceback(None) from error.__cause__  # klamm's frames would not help the user
 
         return cast(Method, run)
 
     return declare
+
+
+def _awaits_state(arguments: Mapping[str, Any]) -> bool:
+    return str(arguments.get("hits")) != "0"  # with 0 hits, `wait` only reads the state of a rule
+
+
+def _awaits_records(arguments: Mapping[str, Any]) -> bool:
+    return bool(arguments.get("count")) or arguments.get("where") is not None
 
 
 class Controls(ABC, Generic[FaultHandle]):
@@ -172,10 +216,17 @@ class Controls(ABC, Generic[FaultHandle]):
     """
 
     @abstractmethod
-    def _run_control(self, name: str, arguments: dict[str, Any]) -> Any:
+    def _call_declared(self, declaration: Declaration, arguments: dict[str, Any]) -> Any:
         """Run a control with the arguments that its method was called with."""
 
-    @control("rollback.reset", is_exclusive=True, is_cancellable=False, deletes=True)
+    @control(
+        "rollback.reset",
+        is_exclusive=True,
+        is_cancellable=False,
+        deletes=True,
+        effect=Effect.RESET,
+        works_in_forks=True,
+    )
     def reset(
         self, *, keep: Keep | None = None, keep_topics: bool = False, timeout: Duration | None = 30
     ) -> results.Deletion:
@@ -195,7 +246,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topic_data.topics", "topic")
+    @control("topic_data.topics", "topic", works_in_forks=True)
     def create_topic(
         self,
         topic: str,
@@ -235,7 +286,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topic_data.topics", "topic", deletes=True)
+    @control("topic_data.topics", "topic", deletes=True, effect=Effect.DELETE_RECORDS)
     def delete_topic(self, topic: str, *, timeout: Duration | None = None) -> results.DeletedTopic:
         """Delete a topic with its records.
 
@@ -248,7 +299,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topic_data.topics", "topic", deletes=True)
+    @control("topic_data.topics", "topic", deletes=True, effect=Effect.DELETE_RECORDS)
     def delete_records(
         self, topic: str, partition: int | None = None, *, before: int | None = None, timeout: Duration | None = None
     ) -> results.LogStarts:
@@ -265,7 +316,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topic_data.producing", "topic", is_cancellable=False)
+    @control("topic_data.producing", "topic", is_cancellable=False, effect=Effect.WRITE)
     def produce(
         self,
         topic: str,
@@ -415,7 +466,7 @@ class Controls(ABC, Generic[FaultHandle]):
         self, *, fault: FaultHandle | int, hits: int | None = None, timeout: Duration | None = None
     ) -> results.RuleState: ...
 
-    @control("waiting.waits")
+    @control("waiting.waits", listing="after", awaits=_awaits_state, is_explained=True, flags=("excuses",))
     def wait(
         self,
         *,
@@ -465,12 +516,12 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topic_data.absence", "topic")
+    @control("topic_data.absence", "topic", listing="never", flags=("forgets", "has_matched"))
     def recheck(self, topic: str | None = None, *, timeout: Duration | None = None) -> results.Rechecked:
         """Repeat the checks for absence, and warn if one has returned too early.
 
         These checks are a `wait` with `max_records`, and a `records` that has found nothing. The end of a test, `reset`
-        and `restore` do this too, so only a test in a language without a package needs to call it.
+        and `restore` do this too, so only a test without a scope needs to call it.
 
         Args:
             topic: Repeat only the checks of this topic.
@@ -505,7 +556,14 @@ class Controls(ABC, Generic[FaultHandle]):
         timeout: Duration | None = None,
     ) -> list[DecodedRecord]: ...
 
-    @control("topic_data.records", "topic")
+    @control(
+        "topic_data.records",
+        "topic",
+        listing="if it fails",
+        awaits=_awaits_records,
+        is_explained=True,
+        flags=("checks_absence",),
+    )
     def records(
         self,
         topic: str,
@@ -533,7 +591,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topic_data.positions", "group")
+    @control("topic_data.positions", "group", listing="if it fails", is_explained=True)
     def offsets(self, group: str, topic: str | None = None, *, timeout: Duration | None = None) -> results.GroupOffsets:
         """Show a group's committed offset and lag in each partition.
 
@@ -565,7 +623,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("requests.listing", "api")
+    @control("requests.listing", "api", listing="if it fails")
     def requests(
         self,
         api: ApiNames | None = None,
@@ -599,7 +657,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.groups", "group")
+    @control("disruptions.groups", "group", listing="if it fails")
     def events(
         self, group: str | None = None, *, unasked_since: Instant | None = None, timeout: Duration | None = None
     ) -> list[results.GroupEvent]:
@@ -619,7 +677,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("reporting.report")
+    @control("reporting.report", listing="never")
     def report(self, since: Instant | None = None, *, timeout: Duration | None = None) -> results.Report:
         """Explain a failed test: likely causes, a timeline, the topics and groups, and the requests with errors.
 
@@ -636,7 +694,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("tracking.timeline", "text")
+    @control("tracking.timeline", "text", listing="never")
     def note(
         self,
         text: str,
@@ -664,7 +722,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.faults", "do", is_cancellable=False)
+    @control("disruptions.faults", "do", is_cancellable=False, effect=Effect.ADD_RULE, flags=("has_handle",))
     def fault(
         self, do: FaultAction, times: int | None = None, *, timeout: Duration | None = None, **keys: Unpack[RuleKeys]
     ) -> FaultHandle:
@@ -685,7 +743,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.faults", "id", is_cancellable=False)
+    @control("disruptions.faults", "id", is_cancellable=False, effect=Effect.UNDO, flags=("is_judged",))
     def clear(self, id: FaultHandle | int | None = None, *, timeout: Duration | None = None) -> results.ClearedRules:
         """Remove fault rules, and release the requests that they hold or delay.
 
@@ -698,7 +756,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.groups", "group")
+    @control("disruptions.groups", "group", effect=Effect.EXPEL)
     def expel(self, group: str, client_id: str = "*", *, timeout: Duration | None = None) -> results.Expelled:
         """Remove members from a group, as if their sessions had timed out.
 
@@ -714,7 +772,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.groups", "group")
+    @control("disruptions.groups", "group", effect=Effect.REBALANCE)
     def rebalance(self, group: str, *, timeout: Duration | None = None) -> results.Rebalanced:
         """Rebalance a group, and wait until it is stable again.
 
@@ -729,7 +787,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.compaction", "topic", is_cancellable=False, deletes=True)
+    @control("disruptions.compaction", "topic", is_cancellable=False, deletes=True, effect=Effect.COMPACT)
     def compact(self, topic: str, *, timeout: Duration | None = None) -> results.Compacted:
         """Compact a topic now, including its active segments.
 
@@ -771,7 +829,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.nodes", "do", is_cancellable=False)
+    @control("disruptions.nodes", "do", is_cancellable=False, effect=Effect.START_NODES)
     def node(
         self, id: int, do: NodeAction, *, failover: bool | None = None, timeout: Duration | None = None
     ) -> results.NodeState:
@@ -792,7 +850,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.recovery", is_cancellable=False)
+    @control("disruptions.recovery", is_cancellable=False, effect=Effect.UNDO)
     def recover(self, *, timeout: Duration | None = None) -> results.Recovered:
         """End all pauses and isolations, and replace an expired certificate.
 
@@ -830,7 +888,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.nodes", is_cancellable=False)
+    @control("disruptions.nodes", is_cancellable=False, effect=Effect.START_NODES)
     def end_outage(self, *, timeout: Duration | None = 120) -> results.ChangedNodes:
         """Start all nodes that are not running, and wait until every partition has a leader again.
 
@@ -856,7 +914,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.logins", "user")
+    @control("disruptions.logins", "user", effect=Effect.EXPIRE_TOKENS)
     def expire_tokens(self, user: str = "*", *, timeout: Duration | None = None) -> results.ExpiredTokens:
         """Make the existing OAuth and delegation tokens expire now, together with their sessions.
 
@@ -886,7 +944,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("rollback.snapshots", is_exclusive=True)
+    @control("rollback.snapshots", is_exclusive=True, effect=Effect.SNAPSHOT)
     def snapshot(self, *, timeout: Duration | None = None) -> results.SnapshotId:
         """Save the state of the cluster for `restore`.
 
@@ -898,7 +956,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("rollback.snapshots", "id", is_exclusive=True, is_cancellable=False, deletes=True)
+    @control("rollback.snapshots", "id", is_exclusive=True, is_cancellable=False, deletes=True, effect=Effect.RESTORE)
     def restore(self, id: results.SnapshotId | int, *, timeout: Duration | None = 120) -> results.Restored:
         """Return to a snapshot, and delete everything that was written since.
 

@@ -19,7 +19,8 @@ from klamm.control.declarations import CONTROLS
 from klamm.control.dispatch import describe, run_control
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, WARNINGS_HEADER, ControlError, Warned
 from klamm.control.node_context import per_engine
-from klamm.control.results import Record
+from klamm.control.results import Record, RequestLog
+from klamm.control.runner_declarations import RUNNER_CONTROLS
 from klamm.http.cors import OriginPolicy
 from klamm.http.message import Handler, Request, Response, pipeline
 from klamm.http.server import HttpServer
@@ -131,22 +132,22 @@ class ControlPort:
                 return _json(200, self._addresses())
             if root != _ROOT:
                 raise ControlError(NOT_FOUND, f"{request.path} is not served here: controls are at {_ROOT}/NAME")
-            if request.method != "POST" and name in CONTROLS:
+            if request.method != "POST" and (name in CONTROLS or name in RUNNER_CONTROLS):
                 return _not_allowed("controls take POST", "POST")
             result = await run_control(self._cluster, name, _arguments(request))
             if isinstance(result, Warned):
-                response = await self._response(name, result.result)
+                response = await self._response(result.result)
                 return response._replace(
                     headers=[(WARNINGS_HEADER, json.dumps([each.text for each in result.findings]))]
                 )
-            return await self._response(name, result)
+            return await self._response(result)
         except ControlError as error:
             return _error(error)
 
-    async def _response(self, name: str, result: Any) -> Response:
-        if name == "records":
+    async def _response(self, result: Any) -> Response:
+        if isinstance(result, list) and result and isinstance(result[0], tuple):  # records
             return await self._array(map(_record_json, result))
-        if name == "requests":
+        if isinstance(result, RequestLog):
             around = b'{"dropped": %d, "requests": ' % result.dropped, b"}"
             return await self._array((json.dumps(each).encode() for each in result), *around)
         return _json(200, result)

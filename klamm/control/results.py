@@ -410,3 +410,24 @@ class Restored(Deletion):
     """What a restore has deleted, and the number of group members that have rejoined afterwards."""
 
     rejoined_members: int
+
+
+class ScopeId(TypedDict):
+    """The id of a new scope. Pass it to controls as `scope`."""
+
+    scope: int
+
+
+class ScopeFinding(TypedDict):
+    """A finding of a scope. If it `stops`, it fails the test, and otherwise it is a warning."""
+
+    kind: str
+    text: str
+    stops: bool
+
+
+class EndedScope(TypedDict):
+    """The findings that the scope has not returned before, and the text of its report if it has failed."""
+
+    findings: list[ScopeFinding]
+    report: str

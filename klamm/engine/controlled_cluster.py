@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import quotas
 from klamm.control.call import ControlCall, ControlledCluster
-from klamm.control.declarations import CONTROLS
+from klamm.control.declarations import CONTROLS, Declaration, Effect
 from klamm.control.dispatch import run_control
 from klamm.control.errors import NOT_OFFERED, ControlError, NotYet
 from klamm.control.tracking.consumers import watch_consumers
@@ -66,15 +66,15 @@ class ControlledKafka(ControlledCluster):
         for node in nodes:
             node.controlled = self
 
-    def check_offered(self, name: str) -> None:
-        if name in UNSUPPORTED:
-            self.require_klamm(name, UNSUPPORTED[name])
-        if name == "fault" and self.is_encrypted:
+    def check_offered(self, control: Declaration) -> None:
+        if reason := UNSUPPORTED.get(control.name):
+            self.require_klamm(control.name, reason)
+        if control.effect is Effect.ADD_RULE and self.is_encrypted:
             raise ControlError(NOT_OFFERED, NO_FAULTS_IN_TLS)
 
-    def offered(self, name: str, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
-        self.check_offered(name)
-        return reset if name == "reset" else function
+    def offered(self, control: Declaration, function: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+        self.check_offered(control)
+        return reset if control.effect is Effect.RESET else function
 
     def require_klamm(self, feature: str, reason: str) -> None:
         message = f"is not offered with Kafka: {reason}"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable, Mapping
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.client import configs, topics
@@ -16,6 +15,7 @@ from klamm.control.tracking.timeline import Entry, Event, note
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
 from klamm.system import real_time
+from klamm.testing.calls import send_unlisted
 
 if TYPE_CHECKING:
     from klamm.control.requests.decoding import Request
@@ -30,19 +30,19 @@ def now_ms() -> int:
 
 
 def timeline_of(cluster: Cluster) -> list[Entry]:
-    entries: list[Entry] = cluster._control("report", timeline_entries, timeout=0)
+    entries: list[Entry] = send_unlisted(cluster, timeline_entries, timeout=0).result
     return entries
 
 
 def requests_of(cluster: Cluster, api: str, *, since: float | None = None) -> list[Request]:
     """Return the requests of the APIs that match the pattern `api`, oldest first."""
-    facts: tuple[list[Request], object] = cluster._control("requests", request_facts, api=api, since=since)
+    facts: tuple[list[Request], object] = send_unlisted(cluster, request_facts, api=api, since=since).result
     requests, _ = facts
     return requests
 
 
 def add_event(cluster: Cluster, event: Event, text: str) -> None:
-    cluster._control("note", partial(note, event=event), text=text)
+    send_unlisted(cluster, note, event=event, text=text)
 
 
 def partition_counts(cluster: Cluster) -> dict[str, int]:

@@ -77,7 +77,7 @@ class Watcher:
     def stopping(self, cluster: Cluster) -> None:
         """Handle a cluster that is about to stop. Its controls still work."""
 
-    def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
+    def before_control(self, cluster: Cluster, control: Declaration, arguments: dict[str, Any]) -> None:
         """Act before a control runs. This may change its `arguments`."""
 
     def resetting(self, cluster: Cluster) -> None:
@@ -86,11 +86,9 @@ class Watcher:
     def was_reset(self, cluster: Cluster) -> None:
         """Handle a reset or restore, which has removed the cluster's fault rules."""
 
-    def added(self, fault: Fault, *, is_by_name: bool) -> None:
-        """Handle a new fault rule. With `is_by_name`, it comes from `Cluster.control`, which returns no handle."""
-
-    def inspected(self, cluster: Cluster, rule_ids: list[int]) -> None:
-        """Note that the test has got the hits of these rules."""
+    def scope_of(self, cluster: Cluster) -> int | None:
+        """Return the id of the scope that a call belongs to now, if this watcher has begun one."""
+        return None
 
     def warns_if_passed(self, finding: Finding) -> bool:
         """Return whether this watcher warns of a failed check if the current test passes. See `warn_if_caught`."""
@@ -119,6 +117,7 @@ hook = Hook()
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
+    from klamm.control.declarations import Declaration
     from klamm.control.errors import ApplicationError, KlammWarning
     from klamm.control.results import Record
     from klamm.findings import Finding

@@ -5,14 +5,13 @@ from __future__ import annotations
 import contextlib
 import os
 import sys
-from collections.abc import Callable, Collection, Iterator, Mapping, MappingView, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from klamm import testing
-from klamm.control.declarations import Controls, Duration, Settings
-from klamm.control.errors import NOT_OFFERED, TIMED_OUT, Warned
+from klamm.control.declarations import Controls, Declaration, Duration, Settings
 from klamm.control.errors import ClusterError as ClusterError
 from klamm.control.errors import ControlError as ControlError
 from klamm.control.errors import ControlTimeoutError as ControlTimeoutError
@@ -22,23 +21,22 @@ from klamm.server.config.sources.profiles import TEST
 from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.system.humanize import noun_for
-from klamm.testing import fake_files, forks
+from klamm.testing import calls, fake_files, forks
 from klamm.testing.cluster_thread import ClusterThread
+from klamm.testing.doubts import show, warn
 from klamm.testing.imports import when_imported
-from klamm.testing.nodes import TIMEOUT_S, real_files, refuse_on_kafka, skip
 from klamm.testing.nodes import ClusterNode as ClusterNode
+from klamm.testing.nodes import real_files, refuse_on_kafka
 from klamm.testing.options import as_integer, as_number, check_inline_seed, kafka_of, start_timeout_s
-from klamm.testing.threads import in_background, is_in_event_loop, on_cancel, patched_by_greenlets
+from klamm.testing.threads import in_background, on_cancel, patched_by_greenlets
 
 if TYPE_CHECKING:
     from klamm.client.blocking import Client
-    from klamm.control.dispatch import Implementation
     from klamm.presets.preset import Preset
     from klamm.testing.aio import AsyncControls
     from klamm.testing.applications.application import Application
     from klamm.testing.applications.supervisor import Supervisor
     from klamm.testing.cluster_process import ClusterProcess
-    from klamm.testing.rule_checks import RuleChecks
 
 _SHARED_DESCRIPTORS_MIN: Final = 1024
 """The minimum limit on open files for running a cluster in the test's process.
@@ -107,10 +105,8 @@ class Cluster(Controls["testing.Fault"]):
         ```
     """
 
-    _rule_checks: RuleChecks | None = None
-    """The fault rules to check when the cluster stops, if there is no pytest plugin to do so."""
-    _may_have_checks = False
-    """Whether this process may have made a check for absence."""
+    _has_marked_rules = False
+    """Whether the rules in `faults` belong to the test or fixture that starts the cluster."""
     _has_block_failed = False
 
     _owner = 0
@@ -186,6 +182,8 @@ class Cluster(Controls["testing.Fault"]):
         self._host: ClusterThread | ClusterProcess | None = None
         self._nodes: dict[int, ClusterNode] = {}
         self._supervisor: Supervisor | None = None
+        self._rules_in_blocks: set[int] = set()
+        """The ids of the fault rules whose `with` block has not ended yet."""
 
     def __repr__(self) -> str:
         state = "not running" if self._host is None else f"at {self.bootstrap_servers}"
@@ -353,8 +351,6 @@ class Cluster(Controls["testing.Fault"]):
             self._nodes = {node_id: ClusterNode(host, node) for node_id, node in host.nodes().items()}
             for watcher in testing.hook.watchers:
                 watcher.started(self)
-            if self._spec.faults and not testing.hook.watchers:
-                self._own_rule_checks()
         return self
 
     def stop(self) -> None:
@@ -364,53 +360,40 @@ class Cluster(Controls["testing.Fault"]):
         """
         __tracebackhide__ = True
         supervisor, self._supervisor = self._supervisor, None
+        if self._host is None or os.getpid() != self._owner:
+            self._host = None
+            return
+        has_failed = True
         try:
-            if supervisor is not None and os.getpid() == self._owner:
-                self._end_failures()  # an application that flushes its producer would wait for a paused broker
+            if supervisor is not None:
+                from klamm.control.disruptions.recovery import release_all
+
+                with contextlib.suppress(ClusterError):  # the applications must be stopped anyway
+                    calls.send_unlisted(self, release_all)  # one that flushes would wait for a paused broker
                 supervisor.close()
-            self._recheck(has_failed=self._has_block_failed)
+            has_failed = self._has_block_failed
         finally:
-            self._stop_nodes()
+            self._stop_nodes(has_failed=has_failed)
 
-    def _end_failures(self) -> None:
-        from klamm.control.disruptions.recovery import release_all
-
-        with contextlib.suppress(ClusterError):  # the applications must be stopped anyway
-            self._running().control("report", {}, release_all)  # `report` stays out of the timeline
-
-    def _recheck(self, *, has_failed: bool) -> None:
-        """Repeat the test's checks for absence.
-
-        If the test `has_failed`, a warning must not hide its error, and its checks must not fail a later test.
-        """
+    def _stop_nodes(self, *, has_failed: bool) -> None:
+        """End all scopes, and stop the nodes. If the test `has_failed`, no warning may hide its error."""
         __tracebackhide__ = True
-        if not self._may_have_checks or self._host is None or os.getpid() != self._owner:
-            return
-        try:
-            result = self._host.control("recheck", {"forgets": has_failed}, None)
-        except ClusterError:  # the cluster's process has exited
-            return
-        if isinstance(result, Warned):
-            from klamm.testing.doubts import show, warn
+        from klamm.control.scope_controls import end_with_cluster
 
-            for finding in result.findings:
-                (show if has_failed else warn)(*finding)
-
-    def _stop_nodes(self) -> None:
+        findings = []
         try:
-            if self._host is not None and os.getpid() == self._owner:
-                for watcher in testing.hook.watchers:
-                    watcher.stopping(self)
-            rules, self._rule_checks = self._rule_checks, None
-            if rules is not None and os.getpid() == self._owner:
-                rules.discover(is_shared=True)
-                rules.warn_of_shared()
+            for watcher in testing.hook.watchers:
+                watcher.stopping(self)
+            with contextlib.suppress(ClusterError):  # the cluster's process has exited
+                findings = calls.send_unlisted(self, end_with_cluster).findings
         finally:
             host, self._host = self._host, None
-            if host is not None and os.getpid() == self._owner:
+            if host is not None:
                 forks.RUNNING.pop(host, None)
                 with real_files(host):
                     host.stop()
+        for finding in findings:
+            (show if has_failed else warn)(*finding)
 
     def __enter__(self) -> Self:
         return self.start()
@@ -490,7 +473,7 @@ class Cluster(Controls["testing.Fault"]):
         if stop_status is not None:
             stop_status = as_integer("stop_status", stop_status)
         supervisor = self._supervisor = self._supervisor or Supervisor(
-            self._control, has_group_events=self._kafka is None
+            partial(calls.send, self), has_group_events=self._kafka is None
         )
         self._running()
         if callable(application):
@@ -519,7 +502,7 @@ class Cluster(Controls["testing.Fault"]):
         """Return the sorted names of all topics, except internal topics and the Schema Registry's `_schemas`."""
         from klamm.client.topics import list_topics
 
-        self._await_metadata()
+        calls.await_metadata(self)
         with self._client() as client:
             names = [topic.name for topic in client.run(list_topics()) if not topic.is_internal]
         return [name for name in names if name != SCHEMAS_TOPIC or "registry" not in self._brokers[0].urls]
@@ -534,7 +517,7 @@ class Cluster(Controls["testing.Fault"]):
         from klamm.client.routing import NoSuchPartition
         from klamm.client.topics import list_topics
 
-        self._await_metadata()
+        calls.await_metadata(self)
         with self._client() as client:
             (described,) = client.run(list_topics([topic]))
         for row in described.partitions:
@@ -542,125 +525,16 @@ class Cluster(Controls["testing.Fault"]):
                 return row.leader_id
         raise NoSuchPartition(topic, partition)
 
-    def _run_control(self, name: str, arguments: dict[str, Any]) -> Any:
+    def _call_declared(self, declaration: Declaration, arguments: dict[str, Any]) -> Any:
         __tracebackhide__ = True
-        from klamm.testing.handles import Snapshot, plain_argument
-        from klamm.testing.scalars import plain_scalars
-
-        if name == "reset":
-            keep = testing.hook.reset_keeps if arguments.get("keep") is None else arguments["keep"]
-            arguments["keep"] = list(keep) if isinstance(keep, Collection) and not isinstance(keep, str) else keep
-        arguments = plain_scalars(name, arguments)
-        result = self.control(name, **{key: plain_argument(self, name, each) for key, each in arguments.items()})
-        if name == "snapshot":
-            result = Snapshot(result)
-            result.owner = id(self)
-        if name in ("reset", "restore"):
-            for watcher in testing.hook.watchers:
-                watcher.was_reset(self)
-        return self._watch(result["id"]) if name == "fault" else result
+        return calls.call_declared(self, declaration, arguments)
 
     def control(self, name: str, /, **arguments: Any) -> Any:
         """Run a control by its name, as in `cluster.control("compact", topic="prices")`. Raises ControlError."""
         __tracebackhide__ = True
-        # Generators and dict views cannot be pickled, and a generator's code must run in the test's thread.
-        lazy: Any = Iterator | MappingView
-        arguments = {key: list(each) if isinstance(each, lazy) else each for key, each in arguments.items()}
-        for watcher in testing.hook.watchers:
-            watcher.before_control(self, name, arguments, is_wait=_is_wait(name, arguments))
-        for part in ("key", "value") if name == "produce" else ():
-            if isinstance(path := arguments.get(f"{part}_schema"), os.PathLike):
-                arguments[f"{part}_schema"] = self._register_file(f"{arguments.get('topic')}-{part}", os.fspath(path))
-        self._may_have_checks |= name == "records" or arguments.get("max_records") is not None
-        run = partial(self._control, name, **arguments)
-        if name == "records" and callable(arguments.get("where")):
-            from klamm.control.dispatch import TIMEOUT_S as DEFAULT_S
-            from klamm.testing.record_waits import matching_records
+        from klamm.control.dispatch import declaration_of
 
-            run = partial(matching_records, self._control, arguments, DEFAULT_S if self._kafka is None else TIMEOUT_S)
-        if name in ("reset", "restore") and os.getpid() == self._owner:
-            for watcher in testing.hook.watchers:
-                watcher.resetting(self)
-        if self._supervisor is not None and _is_wait(name, arguments):
-            run = partial(self._supervisor.guard, run)
-        try:
-            result = run()
-        except ControlError as error:
-            if error.status == TIMED_OUT and is_in_event_loop():
-                self._explain_blocked_loop(name, error)
-            raise error.with_traceback(None) from error.__cause__  # klamm's frames would not help the user
-        if name == "fault":
-            self._watch(result["id"], is_by_name=True)
-        elif name in ("clear", "report") or (name == "wait" and arguments.get("fault") is not None):
-            rules = result["faults"] if name == "report" else result.get("rules", [result])
-            for watcher in testing.hook.watchers:
-                watcher.inspected(self, [rule["id"] for rule in rules])
-        return result
-
-    def _watch(self, rule_id: int, *, is_by_name: bool = False) -> testing.Fault:
-        """Return a handle for a rule, which the pytest plugin checks at the end of the test."""
-        fault = testing.Fault(self, rule_id)
-        for watcher in testing.hook.watchers:
-            watcher.added(fault, is_by_name=is_by_name)
-        if not testing.hook.watchers:
-            self._own_rule_checks().add(fault, is_shared=True)
-        return fault
-
-    def _own_rule_checks(self) -> RuleChecks:
-        from klamm.testing.rule_checks import RuleChecks
-
-        self._rule_checks = self._rule_checks or RuleChecks(self)
-        return self._rule_checks
-
-    def _explain_blocked_loop(self, name: str, error: ControlError) -> None:
-        effect = f"the test's event loop, so async clients could not run meanwhile: use `await cluster.aio.{name}(...)`"
-        error.add_note(f"This call blocked {effect}")
-        with contextlib.suppress(ClusterError):
-            self._control(
-                "note", text=f"The blocking call cluster.{name}(...) in an async test blocked {effect}.", is_cause=True
-            )
-
-    def _control(self, name: str, variant: Implementation | None = None, /, **arguments: Any) -> Any:
-        """Run a control without the watchers and the applications. `run_control` explains `variant`."""
-        __tracebackhide__ = True
-        host = self._running()
-        if os.getpid() != self._owner:
-            if name in ("reset", "create_topic"):
-                return forks.call(host, name, arguments)
-            raise ClusterError(f"only the process that started the cluster can call {name}; others use control=True")
-        # Pause pyfakefs only to start a node. During other controls, such as a wait, the application keeps running.
-        with real_files(host) if name in ("node", "end_outage") else contextlib.nullcontext():
-            try:
-                result = host.control(name, arguments, variant)
-            except ControlError as error:
-                if error.status == NOT_OFFERED:
-                    skip(error.message)
-                raise
-        if not isinstance(result, Warned):
-            return result
-        from klamm.testing.doubts import warn
-
-        for finding in result.findings:
-            warn(*finding)
-        return result.result
-
-    def _register_file(self, subject: str, path: str) -> int:
-        """Register a schema file and the files that it refers to, and return its id. Raises ValueError or OSError."""
-        from klamm.control.topic_data.schemas import register_file
-        from klamm.schemas.files.loading import Loader
-        from klamm.schemas.record_json import SCHEMA_TYPES
-
-        if (kind := SCHEMA_TYPES.get(os.path.splitext(path)[1].lower())) is None:
-            raise ValueError(f"the schema file {path} must end in .avsc, .proto or .json")
-        schema_id: int = self._control("report", partial(register_file, subject, Loader().load(kind, path)))
-        return schema_id
-
-    def _await_metadata(self) -> None:
-        """Wait until the brokers know the topics that clients have changed. A forked child cannot run controls."""
-        from klamm.control.catching_up.barrier import metadata_only
-
-        if os.getpid() == self._owner:
-            self._control("report", metadata_only)
+        return calls.call_watched(self, declaration_of(name), arguments)
 
     def _client(self) -> Client:
         for node in self._brokers:
@@ -671,10 +545,3 @@ class Cluster(Controls["testing.Fault"]):
                 "all running brokers are paused or isolated, or have not caught up since: call recover()"
             )
         raise ClusterError("no broker of the cluster is running: start one with cluster.nodes[id].start()")
-
-
-def _is_wait(name: str, arguments: Mapping[str, Any]) -> bool:
-    """Return whether a control waits for the application. With 0 hits, `wait` only reads the state of a rule."""
-    if name == "records":
-        return bool(arguments.get("count")) or arguments.get("where") is not None
-    return name == "wait" and arguments.get("hits") != 0

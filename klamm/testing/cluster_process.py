@@ -100,12 +100,15 @@ class ClusterProcess:
     def kill_node(self, node_id: int) -> None:
         self._change("kill_node", node_id)
 
-    def control(self, name: str, arguments: Mapping[str, Any], variant: Implementation | None = None) -> Any:
+    def run_control(self, name: str, arguments: Mapping[str, Any]) -> Any:
         try:
             pickled = pickle.dumps(dict(arguments))
         except (pickle.PicklingError, TypeError, AttributeError, RecursionError) as error:
             raise _not_plain_data(name, error) from None
-        return self._call("control", name, pickled, variant)
+        return self._call("run_control", name, pickled)
+
+    def run_unlisted(self, function: Implementation, arguments: Mapping[str, Any]) -> Any:
+        return self._call("run_unlisted", function, dict(arguments))
 
     def open_private_port(self, timeout_s: float) -> str:
         return str(self._call("open_private_port", timeout_s))
@@ -122,7 +125,7 @@ class ClusterProcess:
         with self._writing:
             number = next(self._numbers)
             _write(self._calls, (number, method, arguments))
-        if method == "control":
+        if method == "run_control":
             on_cancel(lambda: self._cancel(number))
         # One waiting thread at a time reads the responses for all threads.
         while number not in self._results:
@@ -221,9 +224,9 @@ def main() -> None:
                 _start(*arguments, on_begin=started.append)
                 result = started[0].preset, started[0].control_url
             else:
-                if method == "control":
-                    name, pickled, variant = arguments
-                    arguments = name, _unpickled(name, pickled), variant
+                if method == "run_control":
+                    name, pickled = arguments
+                    arguments = name, _unpickled(name, pickled)
                 result = running[number].run(lambda: getattr(started[0], method)(*arguments))
         except Exception as error:
             result = error if isinstance(error, ClusterError) else RuntimeError(f"{type(error).__name__}: {error}")

@@ -244,14 +244,20 @@ class ClusterThread:
     def _list_in_timeline(self, node: NodeRunner, action: str) -> None:
         from klamm.control.tracking.timeline import add_control
 
-        add_control(self._controlled, "node", {"id": node.serving.node_id, "do": action})
+        add_control(self._controlled.new_call(0), CONTROLS["node"], {"id": node.serving.node_id, "do": action})
 
-    def control(self, name: str, arguments: Mapping[str, Any], variant: Implementation | None = None) -> Any:
-        """Run a control, and return its result. Raises ControlError."""
-        from klamm.control.dispatch import run_control
+    def run_control(self, name: str, arguments: Mapping[str, Any]) -> Any:
+        """Run a control in the cluster's event loop, and return its result. Raises ControlError."""
+        from klamm.control.dispatch import declaration_of, run_control
 
-        is_cancellable = name in CONTROLS and CONTROLS[name].is_cancellable
-        return self._call(run_control(self._controlled, name, arguments, variant), is_cancellable=is_cancellable)
+        is_cancellable = declaration_of(name).is_cancellable
+        return self._call(run_control(self._controlled, name, arguments), is_cancellable=is_cancellable)
+
+    def run_unlisted(self, function: Implementation, arguments: Mapping[str, Any]) -> Any:
+        """Run a function of `klamm.control` like a control. See `dispatch.run_unlisted`."""
+        from klamm.control.dispatch import run_unlisted
+
+        return self._call(run_unlisted(self._controlled, function, arguments), is_cancellable=True)
 
     def run_in_node(self, function: Callable[..., Any], *arguments: object) -> Any:
         """Run a function inside the first node, as a control does, and return its result. Raises KafkaError."""

@@ -20,7 +20,7 @@ from typing import Any, Final
 PATCHER_MODULE: Final = "pyfakefs.fake_filesystem_unittest"
 _NOT_FOR_CLUSTERS: Final = (
     "klamm.cli", "klamm.engine", "klamm.explore", "klamm.handover", "klamm.kit", "klamm.proxy", "klamm.testing.plugin",
-    "klamm.__main__",
+    "klamm.testing.plugin_watcher", "klamm.__main__",
 )  # fmt: skip
 _LIBRARIES: Final = ("crc32c", "cramjam", "lz4.frame", "zstandard", "zlib", "regex", "jwt", "ctypes", "encodings.idna")
 """The libraries that a running broker imports lazily."""

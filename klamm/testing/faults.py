@@ -12,8 +12,8 @@ from klamm.testing.doubts import warn_if_caught
 from klamm.testing.threads import in_background
 
 if TYPE_CHECKING:
-    from klamm.control.declarations import Controls
     from klamm.control.results import RuleState
+    from klamm.testing.cluster import Cluster
 
 
 class Fault:
@@ -32,11 +32,8 @@ class Fault:
         ```
     """
 
-    def __init__(self, cluster: Controls[Fault], rule_id: int) -> None:
+    def __init__(self, cluster: Cluster, rule_id: int) -> None:
         self.cluster, self.id = cluster, rule_id
-        self.has_block = False
-        self._is_checked = False
-        """Whether the rule's failure, if it has one, has been reported."""
         self._removed: RuleState | None = None
 
     def __repr__(self) -> str:
@@ -58,12 +55,12 @@ class Fault:
 
     def failure(self) -> str:
         """Return an explanation if a required rule was never applied or its control has failed, and otherwise ""."""
-        state = self._state()
-        is_missed = not (state["hits"] or state["hits_before_reset"] or state["is_optional"])
-        return state["text"] if is_missed or state["failure"] else ""
+        from klamm.control.disruptions.rule_checks import judge_rule
+
+        return finding.text if (finding := judge_rule(self._state(), may_be_unused=False)) else ""
 
     def __enter__(self) -> Self:
-        self.has_block = True
+        self.cluster._rules_in_blocks.add(self.id)
         return self
 
     def __exit__(
@@ -71,8 +68,9 @@ class Fault:
     ) -> None:
         __tracebackhide__ = True
         with contextlib.nullcontext() if error is None else contextlib.suppress(ClusterError):
-            self.clear()
-            self._is_checked = True
+            self.cluster._rules_in_blocks.discard(self.id)
+            (state,) = self.cluster.control("clear", id=self.id, is_judged=True)["rules"]
+            self._removed = self._removed or state
             if not (failure := self.failure()):
                 return
             if error is None:

@@ -7,6 +7,7 @@ imported only when a test uses a fixture.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import sys
 from collections.abc import Iterator, Sequence
@@ -195,15 +196,16 @@ def _cluster(request: pytest.FixtureRequest, given: Any = None) -> Iterator[Clus
         reason = str(error).replace("Cluster.__init__()", "Cluster")
     if reason:
         pytest.fail(f"invalid {'fixture klamm_session_arguments' if given else 'marker klamm'}: {reason}", False)
+    cluster._has_marked_rules = True
     with cluster:
-        from klamm.testing.rule_checks import unused
-
-        faults = [cluster._watch(number) for number, _ in enumerate(arguments.get("faults", ()), 1)]
         yield cluster
-        if request.scope != "function" and (failures := unused(faults)):
-            for fault in failures:
-                fault._is_checked = True  # they need no warning as well
-            pytest.fail("\n".join(failures.values()), False)
+        if request.scope != "function" and arguments.get("faults"):
+            from klamm.control.scope_controls import judge_rules
+            from klamm.testing.calls import send_unlisted
+
+            with contextlib.suppress(testing.ClusterError):  # the cluster has stopped or hangs
+                if findings := send_unlisted(cluster, judge_rules, keep_rules=False).findings:
+                    pytest.fail("\n".join(each.text for each in findings), False)
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""The part of the pytest plugin that follows the tests: it checks their rules and applications, and adds reports."""
+"""The part of the pytest plugin that follows the tests: it begins and ends their scopes, and adds reports."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import contextlib
 import sys
 import threading
 from collections.abc import Callable, Generator
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
@@ -15,34 +14,79 @@ import pytest
 from klamm import testing
 
 if TYPE_CHECKING:
+    from klamm.control.dispatch import Implementation
+    from klamm.control.scopes import ScopeKind
     from klamm.findings import Finding
     from klamm.testing.applications.application import Application
     from klamm.testing.cluster import Cluster
-    from klamm.testing.faults import Fault
-    from klamm.testing.rule_checks import RuleChecks
 
 _SECTION: Final = "what klamm saw"
 _REPORT_S: Final = 15
 
 
+class _Scope(dict["Cluster", int]):
+    """A test, or a class, module or session fixture, with the id of its scope in each cluster."""
+
+    def __init__(self, kind: ScopeKind) -> None:
+        self.kind = kind
+
+    def begin(self, cluster: Cluster, *, from_startup: bool = False, owns_startup_rules: bool = False) -> None:
+        from klamm.control.scope_controls import begin_scope
+        from klamm.testing.calls import send_unlisted
+
+        options = {"kind": self.kind, "from_startup": from_startup, "owns_startup_rules": owns_startup_rules}
+        with contextlib.suppress(testing.ClusterError):  # it has stopped, or belongs to another process
+            self[cluster] = send_unlisted(cluster, begin_scope, scope=None, **options).result["scope"]
+
+    def run(self, cluster: Cluster, step: Implementation, **arguments: Any) -> list[Finding]:
+        """Run a step of the scope's end in a cluster, and return its findings."""
+        from klamm.testing.calls import send_unlisted
+
+        with contextlib.suppress(testing.ClusterError):  # it has stopped or hangs
+            if cluster in self:
+                return send_unlisted(cluster, step, scope=self[cluster], **arguments).findings
+        return []
+
+    def judge_rules(self, cluster: Cluster, *, keep_rules: bool = True) -> list[Finding]:
+        from klamm.control.scope_controls import judge_rules
+
+        postponed = set(cluster._rules_in_blocks) if keep_rules else ()  # a block can outlast the test, in a fixture
+        return self.run(cluster, judge_rules, keep_rules=keep_rules, postponed=postponed)
+
+    def undo_failures(self) -> list[Finding]:
+        findings = []
+        for cluster in list(self):
+            from klamm.control.disruptions.recovery import undo_failures
+
+            findings += self.run(cluster, undo_failures)
+        return findings
+
+    def close(self, *, has_passed: bool) -> list[Finding]:
+        findings = []
+        for cluster in list(self):
+            from klamm.control.scope_controls import close_scope
+
+            findings += self.run(cluster, close_scope, has_passed=has_passed)
+        return findings
+
+
 class PytestWatcher(testing.Watcher):
-    """Tracks all clusters and fault rules of the run, including clusters that klamm's fixtures did not start."""
+    """Tracks all clusters of the run, including clusters that klamm's fixtures did not start."""
 
     def __init__(
         self, plugins: pytest.PytestPluginManager, marker_failures: Callable[[pytest.Item], list[str]]
     ) -> None:
         self._marker_failures = marker_failures
         self._plugins, self._sections = plugins, _Sections(self)
-        self._running: dict[Cluster, int] = {}
-        """Maps each running cluster to the time in ms from which a failure report lists its entries.
-
-        That is the start of the current test, or 0 if the cluster started during the test.
-        """
+        self._running: dict[Cluster, None] = {}
+        self._test = _Scope("test")
+        self._entered: list[_Scope] = []
+        """The running test, and the shared fixtures that are being set up or torn down. Calls go through the last."""
+        self._fixture_scopes: dict[Any, _Scope] = {}
+        """The scopes of the shared fixtures that are active, by their definition."""
         self._reports: list[str] = []
         """The reports of the clusters that the current test has stopped."""
         self._before_reset: dict[Cluster, str] = {}
-        self._rules: dict[object, RuleChecks] = {}
-        """The fault rules of each running cluster."""
         self._applications: list[Application] = []
         """The applications that the current test and its function-scoped fixtures have started."""
         self._shared_applications = WeakKeyDictionary["Application", Any]()
@@ -53,20 +97,11 @@ class PytestWatcher(testing.Watcher):
         """The current test, from its setup until its teardown begins."""
         self.is_tearing_down = False
         """Whether the current test is over, so that only its teardown can still fail."""
-        self._failures: list[str] = []
-        """The failed checks that the current test has not seen."""
-        self._doubts: dict[Finding, None] = {}
-        """The failed checks that the current test may have caught."""
+        self._findings: dict[Finding, None] = {}
+        """The findings to show if the current test passes, such as failed checks that it may have caught."""
         self._is_in_test = self._has_passed = False
         self._fixture: Any = None
         """The definition of the fixture that is being set up."""
-        self._with_failures: dict[Any, int] = {}
-        """The shared fixtures that have paused a node or the like, each with the time at which its setup began."""
-        self._wider_fixtures = 0
-        """The number of class, module or session fixtures that are being set up at the moment.
-
-        Fault rules that such a fixture adds do not belong to the current test.
-        """
         self._has_tests, self._thread = False, threading.current_thread()
         self.is_skipped_elsewhere = False
         """Whether the skip was raised on another thread than the test's."""
@@ -88,28 +123,25 @@ class PytestWatcher(testing.Watcher):
         self._has_tests = True
 
     def started(self, cluster: Cluster) -> None:
-        from klamm.testing.rule_checks import RuleChecks
-
-        self._running[cluster], self._rules[cluster] = 0, RuleChecks(cluster)
+        self._running[cluster] = None
+        for scope in self._entered:
+            scope.begin(
+                cluster, from_startup=True, owns_startup_rules=cluster._has_marked_rules and scope is self._entered[-1]
+            )
         if not self._plugins.is_registered(self._sections):
             self._plugins.register(self._sections, "klamm-sections")
 
-    def added(self, fault: Fault, *, is_by_name: bool) -> None:
-        if fault.cluster in self._rules:
-            self._rules[fault.cluster].add(fault, is_shared=self._wider_fixtures > 0, is_by_name=is_by_name)
-
-    def inspected(self, cluster: Cluster, rule_ids: list[int]) -> None:
-        if cluster in self._rules:
-            self._rules[cluster].inspected(rule_ids)
+    def scope_of(self, cluster: Cluster) -> int | None:
+        return next((scope.get(cluster) for scope in self._entered[-1:]), None)
 
     def warns_if_passed(self, finding: Finding) -> bool:
         if self._is_in_test:
-            self._doubts[finding] = None
+            self._findings[finding] = None
         return self._is_in_test
 
     def launched(self, application: Application) -> None:
         """Arrange for a test's application to stop before the fixtures that it may use are torn down."""
-        if not self._wider_fixtures and self._item is not None:
+        if self._item is not None and self._entered[-1] is self._test:
             self._applications.append(application)
             with contextlib.suppress(AssertionError):  # a hook has started it before pytest's own setup of the test
                 self._item.addfinalizer(application.close)
@@ -137,16 +169,21 @@ class PytestWatcher(testing.Watcher):
         if cluster in self._running:
             self._reports.append(self._report(cluster))
             del self._running[cluster]
-            rules = self._rules.pop(cluster)
-            self._failures += rules.failures()
-            rules.warn_of_shared()
+            self._keep(self._test.judge_rules(cluster))
+            for scope in self._test, *self._entered, *self._fixture_scopes.values():
+                scope.pop(cluster, None)
+
+    def _keep(self, findings: list[Finding]) -> None:
+        self._findings |= dict.fromkeys(findings)
 
     def _report(self, cluster: Cluster) -> str:
+        from klamm.control.scope_controls import report_scope
+        from klamm.testing.calls import send_unlisted
+
         try:
             # The full report takes some milliseconds, which is too much for each test that passes.
             timeout_s = 0 if self.is_tearing_down else _REPORT_S
-            # The public method would count as the test's own look at the hits of its rules.
-            text = cluster._control("report", since=self._running[cluster], timeout=timeout_s)["text"]
+            text = send_unlisted(cluster, report_scope, scope=self._test.get(cluster), timeout=timeout_s).result["text"]
             return text and f"cluster {cluster.bootstrap_servers}\n{text}"
         except testing.ClusterError:  # the cluster has stopped or hangs
             return ""
@@ -156,24 +193,18 @@ class PytestWatcher(testing.Watcher):
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
         """Undo the test's failures, remove its fault rules unless it has passed, and raise a crash that it missed."""
-        self._item = None
-        self._end_failures(None)  # first, because a fixture that closes a client could wait for a paused broker
+        self._item, test = None, self._test
+        findings = test.undo_failures()  # first, because a fixture that closes a client could wait for a paused broker
         outcome = yield
-        self._end_failures(None)  # those of the fixtures' teardown
+        findings += test.undo_failures()  # those of the fixtures' teardown
         has_passed = self._has_passed and outcome.excinfo is None
-        for rules in list(self._rules.values()):
-            if has_passed:
-                self._failures += rules.failures()  # of the rules that the teardown has added
-            else:
-                rules.discover(is_shared=False)
-            rules.end_test()
-        self._is_in_test = False
+        for cluster in list(test):
+            self._keep(test.judge_rules(cluster, keep_rules=has_passed))  # for a passed test, those of its teardown
+        findings += test.close(has_passed=has_passed)
+        self._entered, self._is_in_test = [], False
         try:
             self._raise_crash()
-            for cluster in list(self._running):
-                cluster._recheck(has_failed=not has_passed)
-            if has_passed:
-                self._warn_of_late_checks()
+            _warn_of([*findings, *(self._findings if has_passed else ())])
         except (Exception, pytest.fail.Exception, pytest.skip.Exception) as crash:
             if outcome.excinfo is None:
                 outcome.force_exception(crash)
@@ -182,80 +213,46 @@ class PytestWatcher(testing.Watcher):
                 error.add_note(f"Also, an application has crashed: {crash!r}")
         self._applications = []
 
-    def _end_failures(self, fixture_began_ms: int | None) -> None:
-        """Undo the pauses, isolations and expired certificates of a shared fixture, or with None those of the test."""
-        for cluster in list(self._running):
-            from klamm.control.disruptions.recovery import end_failures
-            from klamm.findings import Kind
-            from klamm.testing.doubts import warn
-
-            try:
-                cluster._control("report", end_failures, since=fixture_began_ms)  # `report` stays out of the timeline
-            except TimeoutError as error:
-                warn(Kind.NOT_RECOVERED, f"the cluster has not recovered from a pause or an isolation: {error}")
-            except testing.ClusterError:  # it has stopped, or belongs to another process
-                pass
-
-    def _claim_failures(self, fixturedef: Any, began_ms: int) -> None:
-        """Let the failures that a shared fixture's setup has caused last as long as that fixture."""
-        for cluster in list(self._running):
-            from klamm.control.disruptions.recovery import claim_failures
-
-            with contextlib.suppress(testing.ClusterError):
-                if cluster._control("report", claim_failures, since=began_ms):
-                    self._with_failures[fixturedef] = began_ms
-                    fixturedef.addfinalizer(partial(_release_failures, cluster, began_ms))  # before its own teardown
-
-    def _warn_of_late_checks(self) -> None:
-        """Warn of the failed checks that a passed test has caught, or that belong to its teardown."""
-        if self._doubts or self._failures:
-            from klamm.findings import Kind
-            from klamm.testing.doubts import warn
-
-            for kind, text in [*self._doubts, *((Kind.UNUSED_SHARED_RULE, text) for text in self._failures)]:
-                warn(kind, text)
-
     def pytest_runtest_logstart(self) -> None:
-        self._reports, self._failures, self._doubts, self.skip_reason = [], [], {}, ""
+        self._reports, self._findings, self.skip_reason = [], {}, ""
         self._is_in_test, self._has_passed = True, False
-        for rules in self._rules.values():
-            rules.keep()  # those that were added outside any test
         self._before_reset, self.is_tearing_down = {}, False
-        if self._running:
-            from klamm.system import real_time
 
-            now_ms = _now_ms()
-            self._running = dict.fromkeys(self._running, now_ms)
-            # The report omits this millisecond, in which the previous test may have run. So begin in the next one.
-            # The wall clock has steps of 16 ms on Windows. The deadline is for a frozen clock, as with libfaketime.
-            deadline = real_time.monotonic() + 0.02
-            while _now_ms() == now_ms and real_time.monotonic() < deadline:
-                real_time.sleep(0.0005)
-
-    @pytest.hookimpl(tryfirst=True)
-    def pytest_runtest_setup(self, item: pytest.Item) -> None:
+    @pytest.hookimpl(hookwrapper=True, tryfirst=True)
+    def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None, Any, None]:
+        self.begin_test()
         self._item = item
         used = [each for each, fixture in self._shared_applications.items() if _uses(item, fixture)]
         self._crashed = [each for each in used if each._has_reported_crash]
+        yield
+
+    def begin_test(self) -> None:
+        self._test = _Scope("test")
+        self._entered = [self._test]
+        for cluster in list(self._running):
+            self._test.begin(cluster)
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any) -> Generator[None, Any, None]:
-        is_wider = fixturedef.scope != "function"
-        self._wider_fixtures += is_wider
+        """Give a class, module or session fixture its own scope. A function's fixtures belong to their test."""
+        if fixturedef.scope == "function":
+            yield
+            return
+        scope = self._fixture_scopes[fixturedef] = _Scope("fixture")
+        for cluster in list(self._running):
+            scope.begin(cluster)
         outer, self._fixture = self._fixture, fixturedef
-        began_ms = _now_ms() if is_wider and self._running else 0
+        self._entered.append(scope)
         yield
         self._fixture = outer
-        if is_wider:
-            for rules in list(self._rules.values()):
-                rules.discover(is_shared=True)
-            self._claim_failures(fixturedef, began_ms)
-        self._wider_fixtures -= is_wider
+        self._entered.pop()
+        fixturedef.addfinalizer(lambda: self._entered.append(scope))  # this runs before the fixture's own teardown
 
     def pytest_fixture_post_finalizer(self, fixturedef: Any) -> None:
-        """Undo an ended fixture's failures, and detach its applications, because it can be set up again."""
-        if fixturedef in self._with_failures:
-            self._end_failures(self._with_failures.pop(fixturedef))
+        """End a fixture's scope, and detach its applications, because it can be set up again."""
+        if (scope := self._fixture_scopes.pop(fixturedef, None)) is not None:
+            self._entered = [each for each in self._entered if each is not scope]
+            self._keep([*scope.undo_failures(), *scope.close(has_passed=True)])
         for application, fixture in list(self._shared_applications.items()):
             if fixture is fixturedef:
                 self._shared_applications[application] = None
@@ -271,14 +268,11 @@ class PytestWatcher(testing.Watcher):
         for application in self._crashed:
             application._warn_if_crashed()
         __tracebackhide__ = False  # otherwise pytest adds a hint about hidden frames to the failures below
-        for rules in list(self._rules.values()):
-            self._failures += rules.failures()
-        self._failures += self._marker_failures(item)
-        if self._failures:
-            pytest.fail("\n".join(self._failures), False)
+        for cluster in list(self._test):
+            self._keep(self._test.judge_rules(cluster))
+        if failures := [*(each.text for each in self._findings if each.kind.stops), *self._marker_failures(item)]:
+            pytest.fail("\n".join(failures), False)
         self._has_passed = True
-        for rules in self._rules.values():
-            rules.keep()
 
     def reports(self) -> str:
         """Return the text of each cluster's `report` for the current test."""
@@ -287,17 +281,13 @@ class PytestWatcher(testing.Watcher):
         return "\n\n".join(filter(None, [*earlier, *self._reports, *map(self._report, list(self._running))]))
 
 
-def _release_failures(cluster: testing.Cluster, fixture_began_ms: int) -> None:
-    from klamm.control.disruptions.recovery import release_failures
+def _warn_of(findings: list[Finding]) -> None:
+    """Show the findings at the end of a test. It has its result already, so even an unused rule only warns."""
+    __tracebackhide__ = True
+    for finding in findings:
+        from klamm.testing.doubts import warn
 
-    with contextlib.suppress(testing.ClusterError):
-        cluster._control("report", release_failures, since=fixture_began_ms)
-
-
-def _now_ms() -> int:
-    from klamm.system import real_time
-
-    return real_time.time_ns() // 1_000_000
+        warn(*finding)
 
 
 def _uses(item: pytest.Item, fixturedef: Any) -> bool:

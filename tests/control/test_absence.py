@@ -33,7 +33,7 @@ def shared():
 def cluster(shared):
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", KlammWarning)
-        shared.restore(shared.empty)  # a reset would keep the previous test's checks
+        shared.restore(shared.empty)
     return shared
 
 
@@ -152,72 +152,12 @@ def test_a_topic_that_is_created_after_the_check(cluster, written, kind):
         cluster.recheck()
 
 
-def test_a_record_that_arrives_after_the_end_of_the_test(cluster):
-    """An application that tests share is not stopped, and so delivers its queue later."""
-    began_ms = check_after_input(cluster)
-    assert cluster.recheck() == {"checks": 1, "too_early": 0}
-    deliver_at(cluster, began_ms)
-    with finds(Kind.EARLY_CHECK):
-        cluster.reset()
-
-
-def check_after_input(cluster):
-    """Run a test's first part, and return a time between its input and its check."""
-    began_ms = cluster.produce("orders", "tea")["records"][0]["timestamp"]
-    cluster.wait(topic="orders-dlq", max_records=0, during="20ms")
-    return began_ms + 5
-
-
-def deliver_at(cluster, timestamp, topic="orders-dlq"):
-    with producer_of(cluster) as producer:
-        producer.produce(topic, "tea", timestamp=timestamp)
-
-
-@pytest.mark.parametrize(
-    ("steps", "too_early"),
-    [
-        (["reset"], 1), (["recheck", "reset"], 1), (["reset", "recheck"], 1),
-        (["reset", "reset"], 0), (["reset", "events", "recheck"], 0), (["recheck", "recheck"], 0),
-    ],
-    ids=str,
-)  # fmt: skip
-def test_a_check_lasts_only_into_the_next_test(cluster, steps, too_early):
-    began_ms = check_after_input(cluster)
-    for step in steps:
-        cluster.control(step)
-    deliver_at(cluster, began_ms)
-    with shown():
-        assert cluster.recheck()["too_early"] == too_early
-
-
-def test_a_failed_test_leaves_no_check(cluster):
-    began_ms = check_after_input(cluster)
-    cluster._recheck(has_failed=True)
-    deliver_at(cluster, began_ms)
-    assert cluster.recheck()["too_early"] == 0
-
-
-def test_the_next_test_may_write_old_events(cluster):
-    check_after_input(cluster)
-    cluster.recheck()
+@pytest.mark.parametrize("ending", ["recheck", "reset"])
+def test_a_later_test_gets_no_finding_for_a_check(cluster, ending):
+    cluster.wait(topic="orders-dlq", max_records=0)
+    cluster.control(ending)
     deliver(cluster)
-    assert cluster.recheck()["too_early"] == 0
-
-
-@pytest.mark.parametrize("cause", ["produce", "client", "read", "fetched"])
-def test_the_next_test_may_expect_output_with_an_old_timestamp(cluster, cause):
-    began_ms = check_after_input(cluster)
-    cluster.reset()
-    if cause == "produce":
-        cluster.produce("orders", "late", timestamp=began_ms)
-    elif cause == "client":
-        deliver_at(cluster, began_ms, "orders")
-    deliver_at(cluster, began_ms)
-    if cause == "read":
-        cluster.records("orders-dlq", count=1)
-    elif cause == "fetched":
-        read_with_a_consumer(cluster)
-    assert cluster.recheck()["too_early"] == 0
+    assert cluster.recheck() == {"checks": 0, "too_early": 0}
 
 
 @pytest.mark.parametrize(("count", "too_early"), [(0, 1), (1, 0)])
@@ -278,20 +218,6 @@ def test_a_topic_whose_broker_sets_the_timestamps(cluster, age_ms, too_early):
             producer.produce("stamped", value, timestamp=time.time_ns() // 10**6 - age_ms)
     with shown():
         assert cluster.recheck()["too_early"] == too_early
-
-
-@pytest.mark.parametrize("is_of_earlier_test", [True, False])
-def test_a_record_that_arrives_after_the_reset(is_of_earlier_test):
-    with Cluster(topics=["orders", "orders-dlq"]) as cluster:
-        began_ms = cluster.produce("orders", "tea")["records"][0]["timestamp"]
-        cluster.wait(topic="orders-dlq", max_records=0, during="20ms")
-        cluster.reset()
-        cluster.produce("orders", "milk")
-        with producer_of(cluster) as producer:
-            producer.produce("orders-dlq", "tea", timestamp=began_ms + 5 if is_of_earlier_test else began_ms - 60_000)
-        with shown() as texts:
-            cluster.recheck()
-    assert ["arrived after the reset" in text for text in texts] == [True] * is_of_earlier_test
 
 
 def test_output_that_inherits_the_old_timestamp_of_new_input(cluster):

@@ -239,7 +239,7 @@ def test_a_reset_says_that_it_ends_the_failure_of_a_shared_fixture(tmp_path):
     command = [sys.executable, "-m", "pytest", "-W", "error::klamm.testing.KlammWarning"]
     output = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False).stdout
     assert "4 passed, 2 warnings" in output
-    assert re.findall(r"\w+ has ended .*?(?=, which a class)", output) == [
+    assert re.findall(r"\w+ has ended .*?(?=, which was set up)", output) == [
         "reset has ended the pause of node 1",
         "restore has ended the outage",
     ]

@@ -344,7 +344,7 @@ def test_a_report_has_the_first_request_of_a_test_and_none_of_the_previous_test(
         ):
             for _ in range(20):
                 previous.ask(HeartbeatRequest(group_id="g"), 4, HeartbeatResponse)
-                watcher.pytest_runtest_logstart()
+                watcher.begin_test()
                 current.ask(HeartbeatRequest(group_id="g"), 4, HeartbeatResponse)
                 report = watcher.reports()
                 assert "from current" in report and "from previous" not in report

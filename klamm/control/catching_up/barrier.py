@@ -76,11 +76,6 @@ async def catch_up(call: ControlCall, *finders: PartitionFinder) -> set[TopicPar
     return hidden
 
 
-async def metadata_only(call: ControlCall, **_: object) -> None:
-    """Catch up with the metadata. `Cluster` runs this in place of a control, before it asks a broker itself."""
-    await catch_up(call)
-
-
 class _Questions:
     """The questions that nodes have not answered yet, each with the time at which it was asked."""
 

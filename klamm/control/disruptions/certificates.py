@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from klamm.control.call import Lifetime
 from klamm.control.errors import CONFLICT, ControlError
+from klamm.control.scopes import Lifetime
 
 if TYPE_CHECKING:
     from klamm.control import results
@@ -44,7 +44,7 @@ async def rotate_certificates(call: ControlCall, *, expired: bool) -> results.Ce
         raise ControlError(CONFLICT, str(error)) from None
     key_stores = {str(files.server): issued.pem}
     rotations = cluster.singleton(Rotations)
-    rotations.expiry = Lifetime(cluster.clock.time_ms()) if expired else None
+    rotations.expiry = Lifetime(call.scope, cluster.clock.time_ms()) if expired else None
     if not expired:
         rotations.valid = key_stores
     await _present(cluster, key_stores)

@@ -15,6 +15,7 @@ from klamm.control.call import Disturbance, end_disturbance, metadata_offset
 from klamm.control.disruptions.failover import announce_controller, fail_over
 from klamm.control.disruptions.successors import await_successors, hint_at_lost_leaders
 from klamm.control.errors import CONFLICT, ControlError, NotYet
+from klamm.control.scopes import Lifetime
 from klamm.findings import Kind
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.tasks import spawn
@@ -37,7 +38,8 @@ async def disturb(call: ControlCall, node: ControlledNode, state: State, *, fail
     is_alone = len(cluster.nodes) == 1 and not await call.run_on(node, _has_other_nodes)
     if is_alone and state == "isolated":
         raise ControlError(CONFLICT, f"node {node_id} has no other nodes to lose: use several brokers, or pause")
-    cluster.disturbed[node_id] = disturbance = Disturbance(state, dict(cluster.repeated), cluster.clock.time_ms())
+    lifetime = Lifetime(call.scope, cluster.clock.time_ms())
+    cluster.disturbed[node_id] = disturbance = Disturbance(state, dict(cluster.repeated), lifetime)
     await call.run_on(node, _pause if state == "paused" else _isolate)
     await cluster.announce_disturbed()
     has_failed_over = False

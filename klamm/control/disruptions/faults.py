@@ -13,7 +13,7 @@ import contextlib
 import itertools
 import os
 from collections import Counter, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -23,6 +23,7 @@ from klamm.control.disruptions.rule_controls import RuleRuns, control_of
 from klamm.control.engine_interface import RuleMisses
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext, per_engine
+from klamm.control.scopes import Scope
 from klamm.control.tracking.timeline import Entry
 from klamm.control.units import doubt_about_delay
 from klamm.faults import rules
@@ -61,8 +62,8 @@ _PauseId = tuple[int, int]
 """Identifies a request that waits for a control: the broker's process id, which a restart changes, and a number."""
 
 
-async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> results.AddedRule:
-    """Add a fault rule.
+async def fault(call: ControlCall, /, *, do: str, has_handle: bool = False, **keys: Any) -> results.AddedRule:
+    """Add a fault rule. `RuleUse` explains `has_handle`.
 
     If `times` is not given, the rule applies once. The exceptions are `count` rules and rules with `nth` or
     `follower`, which have no limit.
@@ -87,6 +88,7 @@ async def fault(call: ControlCall, /, *, do: str, **keys: Any) -> results.AddedR
     if doubt := doubt_about_delay(keys.get("ms")):
         call.add_finding(Kind.DURATION_UNIT, f"fault: {doubt}")
     ledger.add(rule)
+    ledger.uses[rule.id] = RuleUse(call.scope, has_handle=has_handle)
     await ledger.install(call.cluster)
     if rule.followers is not None:
         await _await_next_fetch(call, rule)
@@ -106,8 +108,8 @@ def _check_supported(cluster: ControlledCluster, rule: Rule) -> None:
             message = "the cluster has one broker, and so no followers: start it with brokers=3, or with --brokers 3"
             raise ControlError(CONFLICT, message)
     if rule.do == rules.RUN:
-        name, _ = control_of(rule)
-        cluster.check_offered(name)
+        declaration, _ = control_of(rule)
+        cluster.check_offered(declaration)
 
 
 async def _await_next_fetch(call: ControlCall, rule: Rule) -> None:
@@ -126,8 +128,11 @@ async def _await_next_fetch(call: ControlCall, rule: Rule) -> None:
         await call.retry(attempt)
 
 
-async def clear(call: ControlCall, *, id: int | None) -> results.ClearedRules:
-    """Remove one fault rule, or all. Clearing a rule twice is not an error."""
+async def clear(call: ControlCall, *, id: int | None, is_judged: bool = False) -> results.ClearedRules:
+    """Remove one fault rule, or all. Clearing a rule twice is not an error.
+
+    `is_judged` says that the end of a block reports an unused rule, so that its scope need not.
+    """
     ledger = call.cluster.singleton(FaultLedger)
     chosen = list(ledger.active) if id is None else [ledger.rule(id)]
     await ledger.remove(call.cluster, chosen)
@@ -135,14 +140,19 @@ async def clear(call: ControlCall, *, id: int | None) -> results.ClearedRules:
         call.waits_for("the rule is removed, but its control is still running")
         await ledger.runs.end(chosen, is_reset=False)
     await _hint_at_unchecked(call, chosen)
+    ledger.note_shown(rule.id for rule in chosen)
+    for rule in chosen if is_judged else ():
+        ledger.uses.pop(rule.id, None)
     return {"hits": sum(rule.applied for rule in chosen), "rules": [ledger.describe(rule) for rule in chosen]}
 
 
-async def wait_for_hits(call: ControlCall, fault_id: int, hits: int) -> results.RuleState:
+async def wait_for_hits(call: ControlCall, fault_id: int, hits: int, *, excuses: bool) -> results.RuleState:
     """Wait until a rule has been applied `hits` times.
 
     A hit counts only after the fault has happened. For example, if a rule loses a response, the broker has already
     executed the request when this returns. If a rule runs a control, the control has finished, and its error is raised.
+
+    `excuses` says that the rule may stay unused, even if it has a handle.
     """
     ledger = call.cluster.singleton(FaultLedger)
     rule = ledger.rule(fault_id)
@@ -170,6 +180,7 @@ async def wait_for_hits(call: ControlCall, fault_id: int, hits: int) -> results.
 
     state = await call.retry(attempt)
     await _hint_at_unchecked(call, [rule])
+    ledger.note_shown([rule.id], excuses=excuses)
     return state
 
 
@@ -198,10 +209,23 @@ async def adopt(cluster: ControlledCluster, given: Sequence[StartupRule]) -> Non
         except ControlError as error:
             raise RuleError(error.message) from None
         ledger.add(rule)
+        ledger.uses[rule.id] = RuleUse(cluster.scopes.own, has_handle=True)
     for counts in await cluster.run_unless_paused(_rule_counts):  # clients can connect before all nodes are ready
         for rule, (matched, applied) in zip(ledger.active, counts, strict=False):
             rule.matched, rule.applied = rule.matched + matched, rule.applied + applied
     await ledger.install(cluster)
+
+
+class RuleUse(NamedTuple):
+    """Whose fault rule it is, until it has been judged.
+
+    A test that has added a rule by name or over HTTP, and has read its hits, may expect none. One that got a handle for
+    the rule from its package has the option `optional` for that.
+    """
+
+    scope: Scope
+    has_handle: bool
+    may_be_unused: bool = False
 
 
 class FaultLedger:
@@ -221,6 +245,7 @@ class FaultLedger:
         self.startup_rules: Sequence[StartupRule] = ()
         self.known: dict[int, Rule] = {}
         """All rules by id, including removed ones."""
+        self.uses: dict[int, RuleUse] = {}
         self._earlier_hits = Counter[int]()
         """How often each of the rules given at startup was applied before the last reset, by rule id."""
         self.hits = deque[Entry](maxlen=_HITS_MAX)
@@ -243,6 +268,7 @@ class FaultLedger:
             kept = {each.id for each in self.active}
             oldest = next(key for key in self.known if key not in kept and key > len(self.startup_rules))
             self.runs.forget(self.known.pop(oldest))
+            self.uses.pop(oldest, None)
             self._misses.pop(oldest, None)
             self._removed_ms.pop(oldest, None)
 
@@ -252,6 +278,12 @@ class FaultLedger:
             raise ControlError(NOT_FOUND, f"there is no fault rule {rule_id}")
         return self.known[rule_id]
 
+    def note_shown(self, rule_ids: Iterable[int], *, excuses: bool = False) -> None:
+        """Note that a test has got the hits of these rules."""
+        for rule_id in rule_ids:
+            if (use := self.uses.get(rule_id)) and (excuses or not use.has_handle):
+                self.uses[rule_id] = use._replace(may_be_unused=True)
+
     def note_hit(self, rule: Rule, request: str) -> None:
         if rule.name != INTERNAL:
             message = f"fault {rule.id} ({rule.name}) hit {request}"
@@ -260,7 +292,8 @@ class FaultLedger:
     def run_control(self, rule: Rule) -> Reply[None]:
         """Start a rule's control, unless the rule has been removed since its hit."""
         if rule in self.active:
-            return self.runs.start(self._cluster, rule)
+            use = self.uses.get(rule.id)
+            return self.runs.start(self._cluster, rule, use.scope if use else self._cluster.scopes.own)
         skipped = Reply[None]()
         skipped.resolve(None)
         return skipped

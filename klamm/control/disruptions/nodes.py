@@ -11,7 +11,7 @@ from klamm.control import results
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.declarations import NodeAction
 from klamm.control.disruptions.disturbances import disturb, undo
-from klamm.control.disruptions.recovery import Outage
+from klamm.control.disruptions.recovery import Outage, StoppedNodes
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import NodeContext, check_loaded
 from klamm.runtime.steps import Work
@@ -40,6 +40,7 @@ async def node(call: ControlCall, *, id: int, do: NodeAction, failover: bool | N
     match do:
         case "kill" | "stop":
             await call.cluster.end_node(chosen, is_clean=do == "stop")
+            call.cluster.singleton(StoppedNodes).add(call, chosen)
         case "start":
             await _start_one(call, chosen)
         case "restart":
@@ -85,7 +86,7 @@ async def outage(call: ControlCall) -> results.ChangedNodes:
         raise ControlError(CONFLICT, "no node is running: end_outage starts them again")
     await call.cluster.singleton(NodeStarts).cancel()
     await call.cluster.kill_nodes(started)
-    call.cluster.singleton(Outage).begin(call.cluster, started)
+    call.cluster.singleton(Outage).begin(call, started)
     return {"nodes": [each.serving.node_id for each in started]}
 
 
@@ -93,17 +94,17 @@ async def end_outage(call: ControlCall) -> results.ChangedNodes:
     unfinished = call.cluster.singleton(Outage).starting
     if not (stopped := [each for each in call.cluster.nodes.values() if not each.is_ready or each in unfinished]):
         raise ControlError(CONFLICT, "all nodes are already running")
-    await _start_together(call, stopped)
+    await start_together(call, stopped)
     return {"nodes": [each.serving.node_id for each in stopped]}
 
 
 async def end_outage_for_reset(call: ControlCall) -> None:
     """Start the nodes that an outage has killed. A node that the test has stopped by itself stays stopped."""
     if nodes := call.cluster.singleton(Outage).nodes_to_start(call.cluster):
-        await _start_together(call, nodes)
+        await start_together(call, nodes)
 
 
-async def _start_together(call: ControlCall, nodes: Sequence[ControlledNode]) -> None:
+async def start_together(call: ControlCall, nodes: Sequence[ControlledNode]) -> None:
     """Start nodes after an outage, and wait until they have loaded. After a timeout, they keep starting."""
     cluster, state = call.cluster, call.cluster.singleton(Outage)
     state.starting, cluster.cancel_starts = nodes, cluster.singleton(NodeStarts).cancel

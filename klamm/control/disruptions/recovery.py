@@ -1,8 +1,6 @@
 """The `recover` control, which ends pauses and isolations, and replaces an expired certificate.
 
-`reset`, `restore` and the pytest plugin use it too, and the first two also end an outage. A failure that a shared
-fixture has caused is meant for several tests, so it lasts until that fixture ends. The plugin identifies a fixture by
-the time at which its setup began.
+`reset` and `restore` use it too, and also end an outage. The end of a scope undoes only that scope's failures.
 """
 
 from __future__ import annotations
@@ -10,9 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from klamm.control.call import Lifetime
 from klamm.control.disruptions.certificates import Rotations, end_expiry
+from klamm.control.errors import ControlError
+from klamm.control.scopes import Lifetime, Scope
 from klamm.findings import Kind
+from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
     import asyncio
@@ -25,14 +25,14 @@ class Outage:
     """A cluster's latest outage."""
 
     def __init__(self) -> None:
-        self.lifetime = Lifetime(0)
+        self.lifetime: Lifetime | None = None
         self.starting: Sequence[ControlledNode] = ()
         """The nodes that a control has begun to start, and has not seen serving."""
         self._restarts: dict[ControlledNode, asyncio.Future[None] | None] = {}
 
-    def begin(self, cluster: ControlledCluster, killed: Sequence[ControlledNode]) -> None:
-        self.lifetime, self.starting = Lifetime(cluster.clock.time_ms()), ()
-        self._restarts = {node: cluster.down.get(node.serving.node_id) for node in killed}
+    def begin(self, call: ControlCall, killed: Sequence[ControlledNode]) -> None:
+        self.lifetime, self.starting = Lifetime(call.scope, call.cluster.clock.time_ms()), ()
+        self._restarts = {node: call.cluster.down.get(node.serving.node_id) for node in killed}
 
     def nodes_to_start(self, cluster: ControlledCluster) -> list[ControlledNode]:
         """Return the nodes that are down since the outage, unless the test has started enough others to go on."""
@@ -43,46 +43,72 @@ class Outage:
         return [node for node, restart in self._restarts.items() if restart is not None and not restart.done()]
 
 
+class StoppedNodes:
+    """The nodes that the `node` control has stopped or killed, each with its scope and the future of its restart."""
+
+    def __init__(self) -> None:
+        self._stops: dict[ControlledNode, tuple[Scope, asyncio.Future[None] | None]] = {}
+
+    def add(self, call: ControlCall, node: ControlledNode) -> None:
+        self._stops[node] = call.scope, call.cluster.down.get(node.serving.node_id)
+
+    def still_down(self, scope: Scope) -> list[ControlledNode]:
+        own = {node: restart for node, (owner, restart) in self._stops.items() if _owns(scope, owner)}
+        return [node for node, restart in own.items() if restart is not None and not restart.done()]
+
+
 async def recover(call: ControlCall) -> results.Recovered:
     return await _undo(call, lambda _: True)
 
 
-async def release_all(call: ControlCall, **_: object) -> None:
-    """End what `recover` ends, but do not wait for the nodes. A cluster that stops runs this in place of a control."""
+async def release_all(call: ControlCall) -> None:
+    """End what `recover` ends, but do not wait for the nodes. A cluster does this before it stops."""
     if call.cluster.singleton(Rotations).expiry is not None:
         await end_expiry(call.cluster)
     await call.cluster.release_disturbed()
 
 
 def hint_at_shared_failures(call: ControlCall, control: str) -> None:
-    """Say which failures of a shared fixture `control` is about to end."""
-    if ended := [name for name, lifetime in _failures(call.cluster).items() if lifetime.is_needed_by_fixture]:
+    """Say which failures from outside the call's scope `control` is about to end."""
+    test_ended_ms = call.cluster.scopes.test_ended_ms
+    ended = [name for name, each in _failures(call.cluster).items() if is_relied_on(each, call.scope, test_ended_ms)]
+    if ended:
         call.add_finding(
             Kind.ENDED_FAILURE,
-            f"{control} has ended {' and '.join(ended)}, which a class, module or session fixture has caused, so its "
-            f"tests now run without that failure. Cause it in a function fixture that runs after the {control}",
+            f"{control} has ended {' and '.join(ended)}, which was set up outside this test, so the tests go on "
+            f"without it. Cause the failure after each {control}",
         )
 
 
-async def end_failures(call: ControlCall, *, since: int | None) -> None:
-    """Undo the failures of the fixture that began at `since`. With None, undo those of no shared fixture."""
-    await _undo(call, lambda lifetime: lifetime.fixture_began_ms == since)
+def is_relied_on(failure: Lifetime, resetting: Scope, test_ended_ms: int) -> bool:
+    """Return whether tests seem to need a failure that the scope `resetting` is about to end."""
+    owner = failure.scope
+    if resetting.kind == "run" or not owner.is_open or owner.is_within(resetting):
+        return False
+    # A run cannot say which tests its failure is for. It is for the next one, but a later suite may be cleaning up.
+    return owner.kind != "run" or test_ended_ms <= failure.began_ms <= resetting.began_ms
 
 
-async def claim_failures(call: ControlCall, *, since: int) -> bool:
-    """Attribute the new failures to the fixture that began at `since`, and return whether there are any."""
-    lifetimes = _failures(call.cluster).values()
-    claimed = [each for each in lifetimes if each.fixture_began_ms is None and each.began_ms >= since]
-    for each in claimed:
-        each.fixture_began_ms, each.is_needed_by_fixture = since, True
-    return bool(claimed)
+async def undo_failures(call: ControlCall, *, starts_nodes: bool = False) -> None:
+    """Undo the failures of the call's scope. `starts_nodes` also ends its outage, and starts its stopped nodes."""
+    cluster, outage = call.cluster, call.cluster.singleton(Outage)
+    try:
+        await _undo(call, lambda lifetime: lifetime.scope.is_within(call.scope))
+        nodes = cluster.singleton(StoppedNodes).still_down(call.scope) if starts_nodes else []
+        if starts_nodes and outage.lifetime and _owns(call.scope, outage.lifetime.scope):
+            nodes += [node for node in outage.nodes_to_start(cluster) if node not in nodes]
+        if nodes:
+            from klamm.control.disruptions.nodes import start_together
+
+            await start_together(call, nodes)
+    except (TimeoutError, ControlError, KafkaError) as error:
+        reason = str(error) or (call.missing.reason if call.missing else call.silence)
+        call.add_finding(Kind.NOT_RECOVERED, f"cannot undo a failure that the test has caused: {reason}")
 
 
-async def release_failures(call: ControlCall, *, since: int) -> None:
-    """Note that the teardown of the fixture that began at `since` begins, which may well reset the cluster."""
-    for each in _failures(call.cluster).values():
-        if each.fixture_began_ms == since:
-            each.is_needed_by_fixture = False
+def _owns(scope: Scope, owner: Scope) -> bool:
+    """Return whether a node that `owner` has stopped is the scope's. An inner test that has ended has left it."""
+    return owner is scope or (owner.is_open and owner.is_within(scope))
 
 
 def _failures(cluster: ControlledCluster) -> dict[str, Lifetime]:
@@ -93,7 +119,7 @@ def _failures(cluster: ControlledCluster) -> dict[str, Lifetime]:
             failures[f"the {kind} of node {node_id}"] = disturbance.lifetime
     if (expiry := cluster.singleton(Rotations).expiry) is not None:
         failures["the expiry of the certificate"] = expiry
-    if (outage := cluster.singleton(Outage)).nodes_to_start(cluster):
+    if (outage := cluster.singleton(Outage)).nodes_to_start(cluster) and outage.lifetime:
         failures["the outage"] = outage.lifetime
     return failures
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.client import groups
 from klamm.client.completeness import partition_names
+from klamm.control.declarations import Effect
 from klamm.control.names import are_siblings, similar_name
 from klamm.control.reporting.missed_records import deleted_by_retention, skipped_by_share_groups
 from klamm.control.reporting.missing_steps import MissingSteps, no_client
@@ -64,7 +65,7 @@ class Diagnosis:
         causes += dict.fromkeys(each.text for each in self._entries if each.is_cause)
         causes += [*self._similar_topics(), *self._similar_groups(), *self._open_transactions()]
         # Compaction, and a transaction whose records were all refused, also leave offsets without records.
-        is_compacted = any(each.control == "compact" for each in self._entries)
+        is_compacted = any(each.effect is Effect.COMPACT for each in self._entries)
         for name in self._awaited_topics:
             if (
                 name in topics

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from klamm.client.completeness import partition_names
+from klamm.control.declarations import Effect
 from klamm.observations.own_writes import StampedRecord
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ async def deleted_by_retention(
     for name in topics:
         if (retention_ms := overview.retention_ms.get(name)) is None:
             continue
-        is_deleted_by_test = any(each.topic == name and each.control.startswith("delete_") for each in entries)
+        is_deleted_by_test = any(each.topic == name and each.effect is Effect.DELETE_RECORDS for each in entries)
         if is_deleted_by_test or any(name in each.topics for each in await traffic.of("DeleteRecords")):
             continue
         records = list(overview.stamped_records)
@@ -59,7 +60,7 @@ async def skipped_by_share_groups(overview: Overview, entries: Sequence[Entry], 
         requests = await whole.of("ShareFetch", "AlterShareGroupOffsets")
         own = [each for each in requests if each.content.group_id == group_id]
         is_moved = any(each.api == "AlterShareGroupOffsets" for each in own)
-        if is_moved or whole.has_dropped or any(each.control == "restore" for each in entries):
+        if is_moved or whole.has_dropped or any(each.effect is Effect.RESTORE for each in entries):
             continue
         if skipped := _skipped(overview.groups[group_id], overview, own, entries, await traffic.of("Produce")):
             causes.append(
@@ -102,7 +103,7 @@ def _skipped(
     for key, fetched_ms in first_fetch_ms.items():
         name, _ = key
         start, end = overview.topics[name].ranges.get(key, (0, 0)) if name in overview.topics else (0, 0)
-        written_ms: list[float] = [each.time for each in entries if each.control == "produce" and each.topic == name]
+        written_ms: list[float] = [each.time for each in entries if each.effect is Effect.WRITE and each.topic == name]
         written_ms += [each.time for each in produces if name in each.topics]
         if key in acquired:
             has_gap = min(acquired[key]) > start and _has_no_other_gaps(overview, name)

@@ -9,8 +9,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from klamm.client import groups
+from klamm.control.declarations import Effect
 from klamm.control.reporting.traffic import NAMES_MAX, listed
-from klamm.control.tracking.timeline import WAITS, Event
+from klamm.control.tracking.timeline import Event
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -43,7 +44,7 @@ def no_client(
 def _missing_topics(overview: Overview, entries: Sequence[Entry]) -> list[str]:
     if overview.topic_names is None:
         return []
-    asked = {each.topic for each in entries if each.has_failed and each.topic and each.control in WAITS}
+    asked = {each.topic for each in entries if each.has_failed and each.topic and each.is_explained}
     return sorted(name for name in asked.difference(overview.topic_names) if not name.startswith("_"))  # not internal
 
 
@@ -107,7 +108,7 @@ class MissingSteps:
         )
 
     async def _not_fetched(self, awaited: Sequence[str]) -> str:
-        produced = {each.topic for each in self._entries if each.control == "produce" and not each.has_failed}
+        produced = {each.topic for each in self._entries if each.effect is Effect.WRITE and not each.has_failed}
         if not (produced := (produced & self._overview.topics.keys()).difference(awaited)):
             return ""
         fetched = await self._fetched_topics()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.control.declarations import Effect
 from klamm.control.disruptions.certificates import Rotations
 from klamm.control.reporting.overview import disturbed_nodes
 from klamm.control.tracking.failure_log import recorded_rows
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from klamm.control import results
     from klamm.control.call import ControlCall, ControlledCluster
     from klamm.control.engine_interface import ReportRow
+    from klamm.control.scopes import Scope
 
 _SHOWN: Final = 20
 """The maximum number of errors, events, warnings and fault rules in a report. The latest ones are shown."""
@@ -39,7 +41,17 @@ _CATCH_UP_SHARE: Final = 0.3
 
 
 async def report(call: ControlCall, *, since: int | None) -> results.Report:
-    cluster, since = call.cluster, since or 0
+    result = await report_of(call, since or 0)
+    if result["faults"]:
+        from klamm.control.disruptions.faults import FaultLedger
+
+        call.cluster.singleton(FaultLedger).note_shown(rule["id"] for rule in result["faults"])
+    return result
+
+
+async def report_of(call: ControlCall, since: int, scope: Scope | None = None) -> results.Report:
+    """Return the report for the time after `since`. For a `scope`, it omits the controls and notes of other tests."""
+    cluster = call.cluster
     recorded = await recorded_rows(cluster, since)
     timeline = cluster.singleton(Timeline)
     first_ms = max(since, timeline.reset_ms)
@@ -51,7 +63,8 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
         ledger = cluster.singleton(FaultLedger)
         faults = await ledger.describe_since(cluster, since)
         recorded["errors"] = mark_injected(recorded["errors"], ledger, first_ms)
-    entries = _timeline(cluster, since, recorded["events"])
+    own = [each for each in timeline.entries if not (scope and each.scope) or scope.is_related(each.scope)]
+    entries = _timeline(cluster, own, since, recorded["events"])
     warnings = _merged(recorded["warnings"])
     result: results.Report = {
         "causes": [],
@@ -68,7 +81,7 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     has_requests, doubts = False, list[str]()
     if call.timeout_s:
         doubts = await _catch_up(call)
-        has_requests = await _diagnose(call, result, since, recorded, doubts)
+        has_requests = await _diagnose(call, result, own, since, recorded, doubts)
     waits = failed_waits(each for each in entries if each.is_after(first_ms))
     errors = _merged(_listed_errors(recorded, has_failed=waits.has_failed))
     result["errors"] = errors[-_SHOWN:]
@@ -85,14 +98,17 @@ async def report(call: ControlCall, *, since: int | None) -> results.Report:
     return result
 
 
-async def timeline_entries(call: ControlCall, *, since: int | None) -> list[Entry]:
+async def timeline_entries(call: ControlCall) -> list[Entry]:
     """Return the report's timeline as typed entries, for klamm's own use."""
-    return _timeline(call.cluster, since or 0, (await recorded_rows(call.cluster, since or 0))["events"])
+    events = (await recorded_rows(call.cluster, 0))["events"]
+    return _timeline(call.cluster, call.cluster.singleton(Timeline).entries, 0, events)
 
 
-def _timeline(cluster: ControlledCluster, since_ms: int, events: Sequence[ReportRow]) -> list[Entry]:
-    """Merge the controls, notes, group events and fault hits after `since_ms`."""
-    entries = [each for each in cluster.singleton(Timeline).entries if each.is_after(since_ms)]
+def _timeline(
+    cluster: ControlledCluster, own: Iterable[Entry], since_ms: int, events: Sequence[ReportRow]
+) -> list[Entry]:
+    """Merge the controls and notes in `own` with the group events and fault hits, after `since_ms`."""
+    entries = [each for each in own if each.is_after(since_ms)]
     entries += [Entry(row["time"], "group", row["text"]) for row in events]
     if "faults" in cluster.repeated:
         from klamm.control.disruptions.faults import FaultLedger
@@ -122,7 +138,12 @@ async def _catch_up(call: ControlCall) -> list[str]:
 
 
 async def _diagnose(
-    call: ControlCall, result: results.Report, since_ms: int, recorded: Mapping[str, list[ReportRow]], doubts: list[str]
+    call: ControlCall,
+    result: results.Report,
+    own: Sequence[Entry],
+    since_ms: int,
+    recorded: Mapping[str, list[ReportRow]],
+    doubts: list[str],
 ) -> bool:
     """Add the topics, groups, causes and observations, and add to `doubts` what is missing from them.
 
@@ -155,9 +176,9 @@ async def _diagnose(
     ):
         overview = failure.overview
     is_before_reset = overview.time_ms < timeline.reset_ms  # the reset has cleared the request log
-    entries = [each for each in timeline.entries if each.is_after(since_ms if is_before_reset else first_ms)]
+    entries = [each for each in own if each.is_after(since_ms if is_before_reset else first_ms)]
     rows, served = ([row for row in recorded[kind] if row["time"] <= overview.time_ms] for kind in ("errors", "served"))
-    expects_refusals = any(each.control == "expire_tokens" for each in entries)
+    expects_refusals = any(each.effect is Effect.EXPIRE_TOKENS for each in entries)
     traffic = Traffic(call, first_ms, overview.time_ms)
     rows = [dict(row) if isinstance(row["facts"], ErrorResponse) else row for row in rows]  # the list keeps all errors
     async with limited_step(call):

@@ -97,7 +97,6 @@ async def request_facts(
     since: float | None,
     complete: bool | None = False,
     skips_repeats: bool = False,
-    **_other_filters: None,
 ) -> tuple[list[Request], int]:
     """Return the requests of some APIs as typed facts, and the number of evicted requests that may have matched.
 

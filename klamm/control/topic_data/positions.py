@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING, TypeVar
 
 from klamm.client import groups
 from klamm.client.offsets import Position, find_positions
+from klamm.control.declarations import Effect
 from klamm.control.disruptions.groups import on_coordinator
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.existence import group_ids
 from klamm.control.names import suggestion
 from klamm.control.node_context import per_engine
 from klamm.control.topic_data.topics import existing_partitions
+from klamm.control.tracking.ledger import Ledger, add_trigger
 from klamm.control.tracking.timeline import Timeline
 from klamm.control.waiting.waits import catch_up_with_group, group_lags, partitions_read
 from klamm.findings import Kind
@@ -51,9 +53,11 @@ async def seek(
         await call.run_on_any_broker(_commit, group, partitions, to, type)
 
     await call.retry(attempt)
+    add_trigger(call, topic)
+    call.cluster.singleton(Ledger).sought_groups.add(group)
     is_unloaded = all(await call.run_on_brokers(_unload_shares, group))
     entries = call.cluster.singleton(Timeline).entries
-    if not is_unloaded and any(each.control == "expel" and each.group == group for each in entries):
+    if not is_unloaded and any(each.effect is Effect.EXPEL and each.group == group for each in entries):
         call.add_finding(
             Kind.PARTIAL_EFFECT, f"seek: Kafka keeps the old offsets of {group} while an expelled consumer is connected"
         )

@@ -19,6 +19,7 @@ from klamm.control.seed import DECODED_LINE_ADVICE, implied_schema_parts
 from klamm.control.topic_data.plain_rows import plain_record
 from klamm.control.topic_data.records import schemas_of
 from klamm.control.topic_data.topics import check_not_internal, existing_partitions, partitions_text
+from klamm.control.tracking.ledger import add_produced
 from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -160,6 +161,7 @@ async def produce(
         broker, _write, broker.serving.node_id, topic, encoded, name, transaction, is_replicated
     )
     keep_writes(call, placed)
+    add_produced(call, topic, written, is_committed=transaction in (None, "committed"))
     return {"topic": topic, "records": written, "transactional_id": name}
 
 

@@ -19,7 +19,7 @@ from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.node_context import NodeContext
 from klamm.control.results import Record
 from klamm.control.topic_data.topics import existing_partitions
-from klamm.control.tracking.ledger import AbsenceCheck, Ledger, keep_check
+from klamm.control.tracking.ledger import AbsenceCheck, add_returned, keep_check
 from klamm.control.waiting.counting import committed_reader, held_back
 from klamm.findings import Kind
 from klamm.kproto.errors import KafkaError
@@ -102,11 +102,11 @@ async def records(
         if miss is not None and call.missing is not None:
             call.missing = NotYet(f"{call.missing.reason}; {miss.text}", call.missing.saw)
         raise
-    call.cluster.singleton(Ledger).add_returned(topic, found, progress.positions if where is None else None)
+    add_returned(call.cluster, topic, found, progress.positions if where is None else None)
     if checks_absence or not found:
         most = len(found)
         check = AbsenceCheck("records", topic, partition, where, most, most, progress.topic_id, progress.positions)
-        keep_check(call.cluster, check)
+        keep_check(call, check._replace(has_predicate=bool(found)))
     if where is not None:
         from klamm.control.record_filter import doubt_about
 
@@ -177,25 +177,6 @@ def records_after(context: NodeContext, check: AbsenceCheck) -> Work[list[Record
     query = _Query(check.topic, check.partition, False, check.where, is_recheck=True)
     _, rows = yield from _read(context.retrying_for(0), query, _Progress(check.topic_id, check.positions))
     return [record for _, of_partition in sorted(rows.items()) for record in of_partition]
-
-
-def records_created_during_test(context: NodeContext, check: AbsenceCheck) -> Work[Sequence[Record]]:
-    """Return the matching records that were made during a check's test, among the first ones after a reset."""
-    context = context.retrying_for(0)
-    partitions = yield from existing_partitions(context, check.topic, check.partition)
-    reader = yield from context.run(committed_reader(dict.fromkeys(partitions, 0), BULK_STEP, _LATE_MAX))
-    reader.has_producer_times = True
-    read: list[Record] = []
-    while not reader.is_done:
-        read += _as_results((yield from context.run(reader.read(1))))
-        yield
-    of_time = [record for record in read if check.test_began_ms <= record.timestamp < check.time_ms]
-    if not check.where or not of_time:
-        return of_time
-    from klamm.control.record_filter import BlindSpots, Matcher
-
-    schemas = schemas_of(context) if "registry" in context.services else None
-    return (yield from Matcher(schemas, check.where, BlindSpots()).matching(of_time))
 
 
 def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[_Progress, dict[int, list[Any]]]]:

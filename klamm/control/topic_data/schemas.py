@@ -31,8 +31,8 @@ async def register_schema(
     return schema_id
 
 
-async def register_file(subject: str, loaded: LoadedSchema, call: ControlCall, **_: object) -> int:
-    """Register a schema's files in place of a control, as `run_control` explains for `variant`."""
+async def register_file(call: ControlCall, *, subject: str, loaded: LoadedSchema) -> int:
+    """Register a schema's files for `produce`, and return the schema's id."""
     return await register_schema(call, subject, loaded, partial(call.add_finding, Kind.SCHEMA_NOTE))
 
 

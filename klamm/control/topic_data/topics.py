@@ -19,6 +19,7 @@ from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.names import are_siblings, suggestion
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.seed import UNUSED_TOPIC, NewTopic
+from klamm.control.tracking.ledger import forget_topic
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -88,6 +89,7 @@ async def delete_topic(call: ControlCall, *, topic: str) -> results.DeletedTopic
     call.cluster.singleton(CreatedTopics).names.discard(topic)
     await call.retry(lambda: call.run_on_any_broker(_delete, topic))
     await call.wait_for_metadata()
+    forget_topic(call.cluster, topic)
     return {"topic": topic}
 
 
@@ -97,6 +99,7 @@ async def delete_records(
     await catch_up(call, finders.of_topic(topic, partition))
     await call.retry(lambda: call.run_on_any_broker(check_not_internal, topic))
     starts = await call.retry(lambda: call.run_on_any_broker(_delete_records, topic, partition, before))
+    forget_topic(call.cluster, topic)
     return {
         "topic": topic,
         "partitions": [{"partition": index, "offset": offset} for (_, index), offset in sorted(starts.items())],

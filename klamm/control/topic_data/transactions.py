@@ -8,6 +8,7 @@ from klamm.client import transactions
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX
 from klamm.control.requests.producers import is_producer_connected
+from klamm.control.tracking.ledger import add_trigger
 from klamm.findings import Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -31,6 +32,7 @@ async def end_transaction(call: ControlCall, *, transactional_id: str, commit: b
         )
     transaction = await call.retry(lambda: call.run_on_any_broker(_open_transaction, transactional_id))
     await call.retry(lambda: call.run_on_any_broker(_end, transaction, commit))
+    add_trigger(call)
     return {"transactional_id": transactional_id, "state": "committed" if commit else "aborted"}
 
 

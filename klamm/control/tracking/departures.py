@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from klamm.control.declarations import Effect
 from klamm.control.tracking.consumers import former_topics
 from klamm.control.tracking.timeline import Entry, Timeline
 from klamm.runtime.reply import Reply
@@ -24,7 +25,7 @@ _CLOSING_MS: Final = 250
 
 async def let_consumers_close(cluster: ControlledCluster, limit_ms: float) -> None:
     """Pause briefly if a wait for a group's lag has only just returned."""
-    waits = _waits_with("lag", _entries(cluster))
+    waits = _waits_for_lag(_entries(cluster))
     if not waits:
         return
     remaining_ms = waits[-1].time + min(_CLOSING_MS, limit_ms) - cluster.clock.time_ms()
@@ -43,8 +44,8 @@ async def unasked_departures(
     lag, or has produced to a topic that it reads.
     """
     entries = _entries(cluster)
-    awaited_groups = {each.group for each in _waits_with("lag", entries)}
-    input_topics = {each.topic for each in entries if each.control == "produce"}
+    awaited_groups = {each.group for each in _waits_for_lag(entries)}
+    input_topics = {each.topic for each in entries if each.effect is Effect.WRITE}
     unasked = []
     for group_id, event in _unreplaced(events).items():
         if event["time"] <= since_ms:
@@ -74,5 +75,5 @@ def _entries(cluster: ControlledCluster) -> list[Entry]:
     return [each for each in timeline.entries if each.time >= timeline.reset_ms and not each.has_failed]
 
 
-def _waits_with(argument: str, entries: Sequence[Entry]) -> list[Entry]:
-    return [each for each in entries if each.control == "wait" and argument in dict(each.arguments)]
+def _waits_for_lag(entries: Sequence[Entry]) -> list[Entry]:
+    return [each for each in entries if "lag" in dict(each.arguments)]

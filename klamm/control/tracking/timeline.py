@@ -12,25 +12,21 @@ from enum import Enum, auto
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, Literal
 
+from klamm.control.declarations import Declaration, Effect
 from klamm.control.errors import BAD_ARGUMENT, TIMED_OUT, ControlError
 from klamm.proxy.secrets import HIDDEN, is_secret_setting, redact
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control import results
-    from klamm.control.call import ControlCall, ControlledCluster
+    from klamm.control.call import ControlCall
+    from klamm.control.scopes import Scope
 
 _OUTPUT_MAX: Final = 100_000
 _KEPT: Final = 1000
 _TEXT_MAX: Final = 1000
 _ARGUMENTS_MAX: Final = 50
 """More than any control takes. The limit is for a `fault` with unknown keys, which is listed before it fails."""
-_READS: Final = frozenset({"records", "offsets", "requests", "events"})
-"""The controls that are listed only if they fail."""
-WAITS: Final = frozenset({"wait", "records", "offsets", "note"})
-"""The controls whose failure the report explains. A note can stand for a wait in the test's own process."""
-_NEVER_LISTED: Final = frozenset({"report", "note", "recheck"})
-_CLEANUPS: Final = frozenset({"clear", "recover", "reset", "restore"})
 _STARTS, _ENDED, _STOPPED = " starts", " has ended without an error", "the test stops "
 """The phrases that all packages put around an application's name in their notes."""
 _ENDED_MAX: Final = 3
@@ -112,6 +108,11 @@ class Entry(NamedTuple):
     event: Event | None = None
     rule_id: int | None = None
     """The fault rule that was applied."""
+    effect: Effect | None = None
+    is_explained: bool = False
+    """Whether it is a wait or a read, whose failure the report explains."""
+    scope: Scope | None = None
+    """The scope of a control or a note."""
 
     @property
     def has_failed(self) -> bool:
@@ -141,7 +142,7 @@ class FailedWaits(NamedTuple):
 
 
 def failed_waits(entries: Iterable[Entry]) -> FailedWaits:
-    failed = [each for each in entries if each.has_failed and each.control in WAITS]
+    failed = [each for each in entries if each.has_failed and each.is_explained]
     topics = {each.topic for each in failed if each.topic and not each.group}
     return FailedWaits(bool(failed), sorted(topics), sorted({each.group for each in failed if each.group}))
 
@@ -176,30 +177,31 @@ class Timeline:
 
 
 def add_control(
-    cluster: ControlledCluster,
-    name: str,
+    call: ControlCall,
+    control: Declaration,
     arguments: Mapping[str, Any],
     error: ControlError | None = None,
     began_ms: int | None = None,
 ) -> None:
     """Record a control with the arguments that its caller has given, or with `error` its failure."""
-    is_poll = name == "wait" and str(arguments.get("hits")) == "0"
-    if name in _NEVER_LISTED or is_poll or (error is None and name in _READS):
-        return
-    if name == "produce" and not arguments.keys() & {"value", "values", "records"}:
+    cluster = call.cluster
+    if control.effect is Effect.WRITE and not arguments.keys() & {"value", "values", "records"}:
         arguments = {**arguments, "value": None}
     shown = tuple(
         (key[:_TEXT_MAX], HIDDEN if _is_secret_name(key) else _shown(value)[:_TEXT_MAX])
         for key, value in islice(arguments.items(), _ARGUMENTS_MAX)
     )
     topic, group = (each if isinstance(each := arguments.get(key), str) else None for key in ("topic", "group"))
-    entry = Entry(cluster.clock.time_ms(), "control", control=name, arguments=shown, topic=topic, group=group)
+    entry = Entry(cluster.clock.time_ms(), "control", control=control.name, arguments=shown, topic=topic, group=group)
+    entry = entry._replace(effect=control.effect, is_explained=control.is_explained, scope=call.scope)
     if error is not None:  # the line has the control's name already
         reason = redact(error.reason[: 2 * _TEXT_MAX])
         entry = entry._replace(message=reason, status=error.status, began_ms=began_ms)
-    cluster.singleton(Timeline).has_moved_on |= name not in _CLEANUPS
+    cluster.singleton(Timeline).has_moved_on |= not control.rolls_back and control.effect is not Effect.UNDO
     entries = cluster.singleton(Timeline).entries
-    if entry.has_failed and entries and entries[-1].text == entry.text:  # the caller is polling
+    if (
+        entry.has_failed and entries and entries[-1].text == entry.text and entries[-1].scope is call.scope
+    ):  # the caller is polling
         entries.pop()
     entries.append(entry)
 
@@ -213,8 +215,8 @@ async def note(
     call: ControlCall,
     *,
     text: str,
-    is_cause: bool,
-    topic: str | None,
+    is_cause: bool = False,
+    topic: str | None = None,
     is_recorded: bool = True,
     output: str | None = None,
     has_ended: bool = False,
@@ -243,8 +245,14 @@ async def note(
         status=TIMED_OUT if topic else None,  # it stands for a wait in the test's own process
         is_cause=is_cause,
         event=Event.ENDED if has_ended else event,
+        is_explained=True,
+        scope=call.scope,
     )
     timeline.entries.append(entry)
+    if topic:
+        from klamm.control.reporting.overview import remember_failure
+
+        await remember_failure(call.cluster, entry.time + 1)
     result: results.TimelineEntry = {"time": entry.time, "kind": entry.kind, "text": entry.text}
     if ending:
         result["ended"] = ending.removeprefix(ENDED_INTRO)

@@ -14,7 +14,7 @@ from klamm.control.existence import topic_names
 from klamm.control.names import misspelling_of
 from klamm.control.requests.deliveries import GROUP_REQUESTS, deliveries_since, logged, to_group
 from klamm.control.tracking.consumers import former_topics
-from klamm.control.tracking.ledger import Ledger
+from klamm.control.tracking.ledger import Ledger, inputs_of
 from klamm.control.waiting.partitions import partitions_with_records
 from klamm.findings import Kind
 from klamm.kproto.errors import KafkaError
@@ -118,13 +118,11 @@ async def warn_if_nothing_was_read(
     `advanced` has the group's offsets beyond the start of their logs, and `topic` is the wait's argument.
     """
     group_id, ledger = state["group"], call.cluster.singleton(Ledger)
-    if group_id in ledger.reading_groups:
-        return
     own_topics = {row["topic"] for row in state["partitions"]}
     is_sought = group_id in ledger.sought_groups
     inputs = {
         (name, index): offset
-        for (name, index), offset in ledger.inputs.items()
+        for (name, index), offset in inputs_of(call).items()
         if topic in (None, name) and not (is_sought and name in own_topics)  # `seek` skips records on purpose
     }
     call.extend(_DECODING_S)
@@ -135,8 +133,8 @@ async def warn_if_nothing_was_read(
             return
         reads = await _reads(call, group_id)
         if reads.of_group:
-            ledger.reading_groups.add(group_id)
-        elif skipped and not _is_set_by_admin(group_id, reads.group_requests):
+            return
+        if skipped and not _is_set_by_admin(group_id, reads.group_requests):
             _warn_of_skipped(call, group_id, skipped, reads)
         elif unread := unread_topics(twins, reads.of_anyone):
             own = next(name for name in sorted(own_topics) if misspelling_of(name, unread[:1]))

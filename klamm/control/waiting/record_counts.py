@@ -15,7 +15,7 @@ from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.existence import topic_names
 from klamm.control.names import are_same_dead_letters, are_siblings, is_clear_typo, misspelling_of
 from klamm.control.node_context import NodeContext
-from klamm.control.tracking.ledger import AbsenceCheck, Ledger, keep_check
+from klamm.control.tracking.ledger import AbsenceCheck, Ledger, keep_check, take_checks
 from klamm.control.waiting.counting import committed_reader, count_records, held_back
 from klamm.control.waiting.partitions import awaited_partitions, partitions_anywhere, partitions_with_records
 from klamm.findings import Kind
@@ -77,10 +77,10 @@ async def check_max_records(
     else:
         has_doubt = await _warn_of_typo(call, topic) or await hint_at_other_topic(call, topic)
     if has_doubt:  # one warning for the topic is enough
-        call.cluster.singleton(Ledger).take_checks(topic)
+        take_checks(call.scope.heir, topic)
     else:
         check = AbsenceCheck("wait", topic, index, None, most, counted.records, counted.topic_id, counted.positions)
-        keep_check(call.cluster, check)
+        keep_check(call, check)
     return {"topic": topic, "records": counted.records}
 
 

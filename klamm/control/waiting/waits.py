@@ -64,6 +64,7 @@ async def wait(
     missing_ok: bool,
     during: int | None,
     in_sync: bool,
+    excuses: bool = False,
 ) -> results.GroupState | results.GroupLag | results.RecordCount | results.InSync | results.RuleState:
     given = {name for name, value in locals().items() if value is not None and value is not False} - {"call"}
     if missing_ok and members != 0:
@@ -93,10 +94,10 @@ async def wait(
         from klamm.control.waiting.in_sync import wait_until_in_sync
 
         return await wait_until_in_sync(call, topic)
-    if fault is not None and given <= {"fault", "hits"}:
+    if fault is not None and given <= {"fault", "hits", "excuses"}:
         from klamm.control.disruptions.faults import wait_for_hits
 
-        return await wait_for_hits(call, fault, 1 if hits is None else hits)
+        return await wait_for_hits(call, fault, 1 if hits is None else hits, excuses=excuses)
     raise ControlError(
         BAD_ARGUMENT, f"takes one of: {_KINDS}; not {' '.join(sorted(given)) or 'nothing'}", prefix="wait "
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, Any
 
+from klamm.control.declarations import Declaration, Effect
 from klamm.control.errors import TIMED_OUT
 from klamm.explore.history import timeline_of
 from klamm.explore.under_pytest.observing import input_count, observe_test
@@ -84,8 +85,9 @@ class FirstRun(Follower):
         self._has_own_faults = False
         self.script: Script | None = None
 
-    def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
-        self._has_own_faults |= name == "fault"
+    def before_control(self, cluster: Cluster, control: Declaration, arguments: dict[str, Any]) -> None:
+        is_wait = control.is_wait(arguments)
+        self._has_own_faults |= control.effect is Effect.ADD_RULE
         if is_wait and self._began_s is not None and any(each.is_running for each in self.applications):
             self.waits += 1
 

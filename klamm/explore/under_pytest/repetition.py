@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 import pytest
 
+from klamm.control.declarations import Declaration, Effect
 from klamm.explore.under_pytest.first_run import Follower, Script
 from klamm.explore.under_pytest.run_in_test import RunInTest
 from klamm.system.interrupts import MainThreadInterrupt
@@ -87,7 +88,8 @@ class Repetition(Follower, Generic[R]):
         finally:
             self._own_calls.is_set = False
 
-    def before_control(self, cluster: Cluster, name: str, arguments: dict[str, Any], *, is_wait: bool) -> None:
+    def before_control(self, cluster: Cluster, control: Declaration, arguments: dict[str, Any]) -> None:
+        is_wait = control.is_wait(arguments)
         if (run := self._active) is None or cluster is not self.cluster:
             return
         if is_wait and not run.processes.stopped_by_test.issuperset(self.applications):
@@ -95,7 +97,7 @@ class Repetition(Follower, Generic[R]):
         if is_wait and self._behaviour.is_known and not self._script.expects_timeout:
             arguments["timeout"] = _TIMEOUT_FACTOR * self._options.patience_s  # recovering takes longer than usual
         run.is_available.wait()
-        if name == "produce":
+        if control.effect is Effect.WRITE:
             with self._as_the_search():
                 run.feed.before_produce(arguments)
 

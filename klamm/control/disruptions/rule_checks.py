@@ -1,0 +1,71 @@
+"""Finds the fault rules that were never applied or whose control has failed, when their scope ends."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING
+
+from klamm.control.disruptions.faults import FaultLedger, RuleUse
+from klamm.findings import Finding, Kind
+
+if TYPE_CHECKING:
+    from klamm.control.call import ControlCall, ControlledCluster
+    from klamm.control.results import RuleState
+    from klamm.control.scopes import Scope
+    from klamm.faults.rules import Rule
+
+
+def judge_rule(state: RuleState, *, may_be_unused: bool) -> Finding | None:
+    is_unused = not (state["hits"] or state["hits_before_reset"] or state["is_optional"])
+    if is_unused and may_be_unused:
+        return Finding(Kind.UNUSED_SHARED_RULE, f"{state['text']}. If that is intended, make the rule optional")
+    return Finding(Kind.UNUSED_RULE, state["text"]) if is_unused or state["failure"] else None
+
+
+def take_startup_rules(cluster: ControlledCluster, scope: Scope) -> None:
+    ledger = cluster.singleton(FaultLedger)
+    for rule_id in range(1, len(ledger.startup_rules) + 1):
+        ledger.uses[rule_id] = RuleUse(scope, has_handle=True)
+
+
+async def settle_rules(call: ControlCall, *, removes_all: bool, postponed: Collection[int]) -> None:
+    """Judge the rules of the call's scope, and remove those with a finding, or all. A rule gets only one finding."""
+    ledger = call.cluster.singleton(FaultLedger)
+
+    def own_rules() -> list[Rule]:
+        ids = [rule_id for rule_id, use in ledger.uses.items() if use.scope.is_within(call.scope)]
+        return [ledger.known[rule_id] for rule_id in ids if rule_id not in postponed]
+
+    async def remove(rules: list[Rule]) -> None:
+        if any(rule in ledger.active for rule in rules):
+            await ledger.remove(call.cluster, rules)
+        await ledger.runs.end(rules, is_reset=False)
+
+    rules = own_rules()
+    if removes_all:
+        await remove(rules)  # first, so that the outcome of their controls is known
+        if (later := own_rules()) != rules:  # such a control has added a rule
+            await remove(rules := later)
+    wrong = await _judge(call, rules, excuses_all=False)
+    await remove(wrong)
+    for rule in rules if removes_all else wrong:
+        ledger.uses.pop(rule.id, None)
+
+
+async def judge_remaining_rules(call: ControlCall) -> None:
+    """Judge the rules that no test has owned. They may be meant for tests that have not run."""
+    ledger = call.cluster.singleton(FaultLedger)
+    await _judge(call, [ledger.known[rule_id] for rule_id in ledger.uses], excuses_all=True)
+
+
+async def _judge(call: ControlCall, rules: list[Rule], *, excuses_all: bool) -> list[Rule]:
+    """Add the findings of these rules to the call, and return the rules that have one."""
+    ledger, wrong = call.cluster.singleton(FaultLedger), []
+    if rules:
+        await ledger.collect_misses(call.cluster, rules)
+    for rule in rules:
+        use = ledger.uses.get(rule.id)  # its `with` block may have judged it meanwhile
+        if use and (finding := judge_rule(ledger.describe(rule), may_be_unused=excuses_all or use.may_be_unused)):
+            call.findings.append(finding)
+            wrong.append(rule)
+    return wrong

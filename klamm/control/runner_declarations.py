@@ -1,0 +1,44 @@
+"""Declares the controls for test runners. They exist only over HTTP, because no test calls them itself."""
+
+# mypy: disable-error-code="empty-body"
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from klamm.control.declarations import Declaration
+
+if TYPE_CHECKING:
+    from klamm.control import results
+    from klamm.control.declarations import Duration
+    from klamm.control.scopes import Outcome, ScopeKind
+
+
+def begin_scope(
+    *, kind: ScopeKind = "test", from_startup: bool = False, timeout: Duration | None = None
+) -> results.ScopeId:
+    """Begin a test or a fixture, within the scope of this call. With `from_startup`, it owns the startup rules."""
+
+
+def end_scope(
+    *,
+    outcome: Outcome = "passed",
+    keep_rules: bool = False,
+    keep_open: bool = False,
+    timeout: Duration | None = None,
+) -> results.EndedScope:
+    """End the scope of this call: undo its failures, judge its rules, and repeat its checks."""
+
+
+def report_scope(*, timeout: Duration | None = None) -> results.Report:
+    """Return the report for the scope of this call."""
+
+
+RUNNER_CONTROLS: Final = {
+    each.name: each
+    for each in (
+        Declaration(begin_scope, "scope_controls", listing="never"),
+        Declaration(end_scope, "scope_controls", listing="never", is_cancellable=False),
+        Declaration(report_scope, "scope_controls", listing="never"),
+    )
+}

@@ -1,0 +1,127 @@
+"""Begins and ends scopes. The end of a scope judges its rules, undoes its failures, and repeats its checks.
+
+A test runner stops the test's applications between the last two steps: an application may wait for a paused node or a
+held request, and may deliver its queued records only when it stops. So over HTTP, `end_scope` can be called twice,
+first with `keep_open`. The pytest plugin runs the steps one by one, because it also has the fixtures' teardown.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from klamm.control.disruptions import recovery
+from klamm.control.errors import BAD_ARGUMENT, ControlError
+from klamm.runtime.reply import Reply
+
+if TYPE_CHECKING:
+    from klamm.control import results
+    from klamm.control.call import ControlCall
+    from klamm.control.scopes import Outcome, Scope, ScopeKind
+
+_TICK_MAX_MS: Final = 20
+"""The wall clock has steps of 16 ms on Windows. The limit is for a frozen clock, as with libfaketime."""
+_REPORT_S: Final = 10
+
+
+async def begin_scope(
+    call: ControlCall, *, kind: ScopeKind, from_startup: bool, owns_startup_rules: bool = True
+) -> results.ScopeId:
+    cluster, clock = call.cluster, call.cluster.clock
+    scope = cluster.scopes.begin(kind, call.scope.heir, 0 if from_startup else clock.time_ms())
+    if from_startup and owns_startup_rules and _has_rules(call):
+        from klamm.control.disruptions.rule_checks import take_startup_rules
+
+        take_startup_rules(cluster, scope)
+    # The brokers' records have only their time. So that each belongs to one test, begin in a new millisecond.
+    deadline_ms = clock.monotonic_ms() + _TICK_MAX_MS
+    while kind == "test" and clock.time_ms() == scope.began_ms and clock.monotonic_ms() < deadline_ms:
+        pause = Reply[None]()
+        clock.call_soon(partial(pause.resolve, None))
+        await pause
+    return {"scope": scope.id}
+
+
+async def report_scope(call: ControlCall) -> results.Report:
+    from klamm.control.reporting.report import report_of
+
+    return await report_of(call, call.scope.began_ms, call.scope)
+
+
+async def end_scope(call: ControlCall, *, outcome: Outcome, keep_rules: bool, keep_open: bool) -> results.EndedScope:
+    """End the call's scope. A later call for the same scope handles a failure that the runner has only noticed then."""
+    if call.scope is call.cluster.scopes.own:
+        raise ControlError(BAD_ARGUMENT, "end_scope needs the argument scope, from begin_scope")
+    if outcome == "failed":  # while the rules still hold requests
+        await _keep_report(call)
+    await judge_rules(call, keep_rules=keep_rules and outcome == "passed")
+    if outcome == "passed" and any(each.kind.stops for each in call.findings):
+        outcome = "failed"
+        await _keep_report(call)
+        await judge_rules(call, keep_rules=False)
+    await recovery.undo_failures(call, starts_nodes=outcome != "passed")
+    if not keep_open:
+        await close_scope(call, has_passed=outcome == "passed")
+    findings, call.findings = dict.fromkeys(call.findings), []
+    if outcome == "passed" and any(each.kind.stops for each in findings):
+        await _keep_report(call)
+    rows: list[results.ScopeFinding] = [
+        {"kind": str(kind), "text": text, "stops": kind.stops} for kind, text in findings
+    ]
+    return {"findings": rows, "report": call.scope.report}
+
+
+async def _keep_report(call: ControlCall) -> None:
+    if not call.scope.report:
+        reporting = call.cluster.new_call(_REPORT_S * call.cluster.slowness)
+        reporting.scope = call.scope
+        call.extend(reporting.timeout_s)
+        call.scope.report = (await report_scope(reporting))["text"]
+
+
+async def judge_rules(call: ControlCall, *, keep_rules: bool, postponed: Collection[int] = ()) -> None:
+    """Find the unused rules of the call's scope, and remove them. Without `keep_rules`, remove the others too.
+
+    A fixture that keeps its rules leaves them unjudged, because they may be meant for later tests. `postponed` has the
+    ids of rules that a `with` block will judge.
+    """
+    if _has_rules(call) and not (keep_rules and call.scope.kind == "fixture"):
+        from klamm.control.disruptions.rule_checks import settle_rules
+
+        await settle_rules(call, removes_all=not keep_rules, postponed=postponed)
+
+
+async def close_scope(call: ControlCall, *, has_passed: bool) -> None:
+    """Repeat the checks of the call's scope and of those within it, and end them all."""
+    scopes = call.cluster.scopes
+    ending = [each for each in scopes.open.values() if each.is_within(call.scope)]
+    if has_passed:  # a failed test has its cause already
+        await _repeat_checks(call, ending)
+    for each in ending:
+        scopes.end(each, call.cluster.clock.time_ms())
+
+
+async def end_with_cluster(call: ControlCall) -> None:
+    """Repeat all checks and judge all remaining rules, because the cluster is about to stop."""
+    await _repeat_checks(call, list(call.cluster.scopes.open.values()))
+    if _has_rules(call):
+        from klamm.control.disruptions.rule_checks import judge_remaining_rules
+
+        await judge_remaining_rules(call)
+
+
+async def _repeat_checks(call: ControlCall, scopes: list[Scope]) -> None:
+    for scope in scopes:
+        call.findings += scope.findings
+        scope.findings = []
+    if any(scope.checks for scope in scopes):
+        from klamm.control.topic_data.absence import repeat_checks
+
+        for _, findings in await repeat_checks(call, scopes):
+            call.findings += findings
+
+
+def _has_rules(call: ControlCall) -> bool:
+    """Return whether the cluster has ever had a fault rule. If not, their modules need not be imported."""
+    return "faults" in call.cluster.repeated

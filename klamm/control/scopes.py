@@ -1,0 +1,101 @@
+"""A scope is a test, or something around tests. It owns what the calls through it have caused and checked.
+
+`scope_controls.py` begins and ends scopes. A call without a scope is in the cluster's own, which never ends.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+
+from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.control.tracking.ledger import AbsenceCheck
+    from klamm.findings import Finding
+    from klamm.kproto.request import TopicPartition
+
+ScopeKind: TypeAlias = Literal["test", "fixture", "run"]
+"""A "fixture" lasts for the tests that need it. A "run" has all other calls of a process, whatever they are for."""
+Outcome: TypeAlias = Literal["passed", "failed", "skipped"]
+
+_OPEN_MAX: Final = 10_000
+_ENDED_MAX: Final = 1000
+"""How many ended scopes are kept, because a test's threads and cleanup functions can still call through them."""
+
+
+class Scope:
+    """A scope with its checks and its input. Its failures, fault rules and timeline entries point to it."""
+
+    def __init__(self, scope_id: int, kind: ScopeKind, parent: Scope | None, began_ms: int) -> None:
+        self.id, self.kind, self.parent = scope_id, kind, parent
+        self.began_ms = began_ms
+        """Its report has what has happened after this time."""
+        self.is_open = True
+        self.checks: dict[object, AbsenceCheck] = {}
+        self.inputs: dict[TopicPartition, int] = {}
+        """The first offset that `produce` has written in each partition, until `records` returns one of its topic."""
+        self.findings: list[Finding] = []
+        """What another scope's reset has found out about its checks. Its own end returns them."""
+        self.report = ""
+        """The report from the moment at which it was first known to have failed."""
+
+    @property
+    def heir(self) -> Scope:
+        """The scope itself, or after its end the open scope around it, which gets whatever it has left."""
+        return self if self.is_open or self.parent is None else self.parent.heir
+
+    def is_within(self, other: Scope) -> bool:
+        return self is other or (self.parent is not None and self.parent.is_within(other))
+
+    def is_related(self, other: Scope) -> bool:
+        """Return False for two separate tests. Any other scope may act for a test, or the test for it."""
+        return self.kind != "test" or other.kind != "test" or self.is_within(other) or other.is_within(self)
+
+
+class Lifetime(NamedTuple):
+    """Which scope has caused a failure, and when."""
+
+    scope: Scope
+    began_ms: int
+
+
+class Scopes:
+    """The scopes of a cluster. `own` is the one for calls without a scope."""
+
+    def __init__(self) -> None:
+        self.own = Scope(0, "run", None, 0)
+        self.open = {0: self.own}
+        self.test_ended_ms = 0
+        """When a test has last ended."""
+        self._ended: dict[int, Scope] = {}
+        self._last_id = 0
+
+    def find(self, scope_id: int) -> Scope:
+        """Return a scope, even if it has ended. Raises ControlError."""
+        if (scope := self.open.get(scope_id) or self._ended.get(scope_id)) is not None:
+            return scope
+        if scope_id <= self._last_id:  # it has ended long ago
+            return self.own
+        raise ControlError(NOT_FOUND, f"there is no scope {scope_id}: pass the `scope` that begin_scope has returned")
+
+    def begin(self, kind: ScopeKind, parent: Scope, began_ms: int) -> Scope:
+        if len(self.open) > _OPEN_MAX:
+            raise ControlError(CONFLICT, f"{_OPEN_MAX} scopes are open already: call end_scope after each test")
+        self._last_id += 1
+        scope = self.open[self._last_id] = Scope(self._last_id, kind, parent, began_ms)
+        return scope
+
+    def end(self, scope: Scope, now_ms: int) -> None:
+        if self.open.pop(scope.id, None) is None:
+            return
+        scope.is_open, self._ended[scope.id] = False, scope
+        scope.checks.clear()
+        scope.inputs.clear()
+        if scope.kind == "test":
+            self.test_ended_ms = now_ms
+        if len(self._ended) > _ENDED_MAX:
+            del self._ended[next(iter(self._ended))]
+
+    def related_to(self, scope: Scope) -> list[Scope]:
+        return [each for each in self.open.values() if each.is_related(scope)]
