@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from klamm.findings import Finding
 from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.findings import Finding
 
 BAD_ARGUMENT: Final = 400
 NOT_FOUND: Final = 404

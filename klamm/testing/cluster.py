@@ -21,9 +21,8 @@ from klamm.server.config.sources.profiles import TEST
 from klamm.system import real_time
 from klamm.system.calls import SYSTEM
 from klamm.system.humanize import noun_for
-from klamm.testing import calls, fake_files, forks
+from klamm.testing import fake_files, forks
 from klamm.testing.cluster_thread import ClusterThread
-from klamm.testing.doubts import show, warn
 from klamm.testing.imports import when_imported
 from klamm.testing.nodes import ClusterNode as ClusterNode
 from klamm.testing.nodes import real_files, refuse_on_kafka
@@ -367,6 +366,7 @@ class Cluster(Controls["testing.Fault"]):
         try:
             if supervisor is not None:
                 from klamm.control.disruptions.recovery import release_all
+                from klamm.testing import calls
 
                 with contextlib.suppress(ClusterError):  # the applications must be stopped anyway
                     calls.send_unlisted(self, release_all)  # one that flushes would wait for a paused broker
@@ -379,6 +379,8 @@ class Cluster(Controls["testing.Fault"]):
         """End all scopes, and stop the nodes. If the test `has_failed`, no warning may hide its error."""
         __tracebackhide__ = True
         from klamm.control.scope_controls import end_with_cluster
+        from klamm.testing import calls
+        from klamm.testing.doubts import show, warn
 
         findings = []
         try:
@@ -467,6 +469,7 @@ class Cluster(Controls["testing.Fault"]):
         """
         __tracebackhide__ = True
         from klamm.control.arguments import duration_ms
+        from klamm.testing import calls
         from klamm.testing.applications.supervisor import Supervisor, command_words
 
         stop_timeout_s = duration_ms("stop_timeout", stop_timeout) / 1000
@@ -501,6 +504,7 @@ class Cluster(Controls["testing.Fault"]):
     def topics(self) -> list[str]:
         """Return the sorted names of all topics, except internal topics and the Schema Registry's `_schemas`."""
         from klamm.client.topics import list_topics
+        from klamm.testing import calls
 
         calls.await_metadata(self)
         with self._client() as client:
@@ -516,6 +520,7 @@ class Cluster(Controls["testing.Fault"]):
         """
         from klamm.client.routing import NoSuchPartition
         from klamm.client.topics import list_topics
+        from klamm.testing import calls
 
         calls.await_metadata(self)
         with self._client() as client:
@@ -527,12 +532,15 @@ class Cluster(Controls["testing.Fault"]):
 
     def _call_declared(self, declaration: Declaration, arguments: dict[str, Any]) -> Any:
         __tracebackhide__ = True
+        from klamm.testing import calls  # startup does not need it
+
         return calls.call_declared(self, declaration, arguments)
 
     def control(self, name: str, /, **arguments: Any) -> Any:
         """Run a control by its name, as in `cluster.control("compact", topic="prices")`. Raises ControlError."""
         __tracebackhide__ = True
         from klamm.control.dispatch import declaration_of
+        from klamm.testing import calls
 
         return calls.call_watched(self, declaration_of(name), arguments)
 

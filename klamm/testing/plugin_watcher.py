@@ -169,9 +169,11 @@ class PytestWatcher(testing.Watcher):
         if cluster in self._running:
             self._reports.append(self._report(cluster))
             del self._running[cluster]
-            self._keep(self._test.judge_rules(cluster))
+            findings = self._test.judge_rules(cluster)
             for scope in self._test, *self._entered, *self._fixture_scopes.values():
                 scope.pop(cluster, None)
+            self._keep([each for each in findings if each.kind.stops])
+            _warn_of([each for each in findings if not each.kind.stops])
 
     def _keep(self, findings: list[Finding]) -> None:
         self._findings |= dict.fromkeys(findings)
