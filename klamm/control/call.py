@@ -31,7 +31,6 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, Literal, ParamSpec, P
 
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.scopes import Lifetime, Scopes
-from klamm.findings import Finding, Kind
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
@@ -44,6 +43,7 @@ if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.control.seed import Seed
     from klamm.faults.rules import Rule
+    from klamm.findings import Finding, Kind
     from klamm.presets.certificates import CertificateFiles
     from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work
@@ -145,6 +145,8 @@ class ControlledCluster:
     """
     slowness = 1
     """The factor by which the default timeout of controls is multiplied. It is higher for a Kafka cluster."""
+    is_encrypted = False
+    """Whether the requests of clients cannot be seen, as when they use TLS through the proxy of a Kafka broker."""
     retry_ms = 10_000
     """How long an operation inside a node retries by default."""
     run_control: Callable[[ControlledCluster, str, Mapping[str, Any]], Awaitable[Any]]
@@ -377,6 +379,8 @@ class ControlCall:
         self._retry_depth = 0
 
     def add_finding(self, kind: Kind, text: str) -> None:
+        from klamm.findings import Finding  # startup does not need it
+
         self.findings.append(Finding(kind, text))
 
     def lengthen_default_timeout(self, time_s: float) -> None:

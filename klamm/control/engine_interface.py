@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
     from klamm.client.groups import Group
     from klamm.control.results import Member
+    from klamm.control.tracking.deliveries import DeliveryTable
     from klamm.faults.rules import Rule
     from klamm.http.message import Request, Response
     from klamm.kproto.request import TopicPartition
@@ -98,9 +99,9 @@ class ConsumerFacts(Protocol):
 
     topics: dict[str, dict[str | bytes, None]]
     groups: dict[Hashable, str]
+    deliveries: DeliveryTable
 
     def settled_ms(self, connection: Hashable, partition: TopicPartition, assigned_ms: float) -> float: ...
-    def has_lookup(self, partitions: Collection[TopicPartition]) -> bool: ...
 
 
 class Engine(Protocol):

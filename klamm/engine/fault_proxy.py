@@ -11,12 +11,14 @@ from klamm.control.engine_interface import PartitionReader, ReportRow, RuleMisse
 from klamm.control.rollback.commit_fence import rejection_of
 from klamm.control.rollback.transaction_fence import TRANSACTION_APIS, TransactionFence
 from klamm.control.tracking.consumers import NOTED_APIS, ConsumerNotes
+from klamm.control.tracking.deliveries import TABLE_APIS
 from klamm.control.tracking.failure_rows import failure_row, rejection_row
 from klamm.control.tracking.member_tracker import MEMBER_APIS, MEMBERSHIP_APIS, MemberConnections, MemberKey
 from klamm.engine.proxy_log import ProxyLog
 from klamm.faults import rules
 from klamm.faults.items import items_of, items_text
 from klamm.kproto import apis
+from klamm.kproto.batch_header import complete_headers
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.message_summary import TopicNames, has_errors
 from klamm.proxy.faults import Faults
@@ -204,6 +206,11 @@ class FaultProxy:
             self._note_closing(exchange, exchange.rule)
         with contextlib.suppress(ProtocolError):
             response = exchange.response()
+            if exchange.api_key in TABLE_APIS:
+                request, name_of = exchange.request(), self._names.name
+                self.consumers.deliveries.note(exchange.client_id, exchange.api_key, request, response, name_of)
+            elif exchange.api_key == apis.FETCH:
+                self._note_deliveries(link, exchange, response)
             if exchange.api_key in NOTED_APIS:
                 self.consumers.note(link.id, exchange.api_key, exchange.request(), response)
             elif exchange.api_key == apis.LIST_OFFSETS:
@@ -217,9 +224,20 @@ class FaultProxy:
             elif exchange.api_key in MEMBER_APIS:
                 self._note_member(link, exchange.api_key, exchange.request(), response)
             elif exchange.api_key == apis.SHARE_FETCH:
-                request: Any = exchange.request()
-                items = items_of(self._faults.rules.sessions.whole(link.id, request), self._names)
-                self.shared[request.group_id].update((each.topic or "", each.partition or 0) for each in items)
+                fetch: Any = exchange.request()
+                items = items_of(self._faults.rules.sessions.whole(link.id, fetch), self._names)
+                self.shared[fetch.group_id].update((each.topic or "", each.partition or 0) for each in items)
+
+    def _note_deliveries(self, link: WatchedLink, exchange: Exchange, response: Any) -> None:
+        request: Any = exchange.request()
+        for topic in response.responses:
+            name = topic.topic or self._names.name(topic.topic_id)
+            for row in topic.partitions:
+                # A session's request can omit the offset, so the first batch has to tell where the records begin.
+                if (header := next(complete_headers(row.records or b""), None)) is not None:
+                    end = row.last_stable_offset if request.isolation_level else row.high_watermark
+                    index, first = row.partition_index, header.base_offset
+                    self.consumers.deliveries.add(link.id, exchange.client_id, name, index, first, end)
 
     def _check_commit(self, link: WatchedLink, exchange: Exchange, request: Any) -> None:
         """Make the proxy reject the commit of a fenced member, instead of applying any other fault rule."""

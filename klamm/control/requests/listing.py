@@ -39,8 +39,6 @@ if TYPE_CHECKING:
 R = TypeVar("R")
 
 _API_KEYS: Final = {api.name.lower(): api.key for api in APIS.values()}
-_RESPONSE_BODY_AT: Final = 8
-"""A logged response begins with its size and its correlation id."""
 _FUTURE_MS: Final = 60_000
 """How far `since` may lie in the future, because the caller's machine has another clock."""
 
@@ -96,28 +94,18 @@ async def request_facts(
     api: str,
     since: float | None,
     complete: bool | None = False,
-    skips_repeats: bool = False,
 ) -> tuple[list[Request], int]:
-    """Return the requests of some APIs as typed facts, and the number of evicted requests that may have matched.
-
-    `skips_repeats` leaves out a request that got the same response as its connection's previous one. Nearly all fetches
-    of an idle consumer are like that.
-    """
+    """Return the requests of some APIs as typed facts, and the number of evicted requests that may have matched."""
     wanted = _Filter(_api_keys(api), None, None, None, since or 0, real_time.monotonic())
     logs, epoch_ms, dropped = await _collect(call, wanted, None, complete=complete)
-    if skips_repeats:
-        logs = [log._replace(rings=[_without_repeats(entries) for entries in log.rings]) for log in logs]
     return await run_in_turns(call.cluster.clock, _read(logs, wanted, epoch_ms)), dropped
 
 
-def _without_repeats(entries: list[Entry]) -> list[Entry]:
-    kept, last_bodies = [], dict[int, bytes]()
-    for entry in entries:
-        body = entry.response[_RESPONSE_BODY_AT:]
-        if last_bodies.get(entry.connection) != body:
-            kept.append(entry)
-            last_bodies[entry.connection] = body
-    return kept
+async def logged(call: ControlCall, apis: str, since_ms: float = 0) -> list[Request]:
+    """Return the requests of some APIs since a time. Raises ControlError if the log is incomplete or not offered."""
+    separate = call.cluster.new_call(call.timeout_s)  # so that the reason for the control's timeout stays
+    requests, _ = await request_facts(separate, api=apis, since=since_ms, complete=True)
+    return requests
 
 
 async def _collect(
@@ -165,7 +153,7 @@ async def last_request_ms(call: ControlCall) -> float | None:
 
 
 def _collector(call: ControlCall) -> Collector:
-    if getattr(call.cluster, "is_encrypted", False):
+    if call.cluster.is_encrypted:
         call.cluster.require_klamm("the request log", "its proxy cannot read the requests of clients that use TLS")
     return call.cluster.singleton(Collector)
 
@@ -199,11 +187,11 @@ def _list(logs: list[NodeLog], wanted: _Filter, epoch_ms: float, result: Request
             continue
         seen["client_id"].add(header.client_id or "")
         if _has_match([header.client_id or ""], wanted.client_id):
-            for logged in (yield from decoder.decode(entry, header)):
-                seen["topic"].update(logged["topics"])
-                seen["group"].update(logged["groups"])
-                if _has_match(logged["topics"], wanted.topic) and _has_match(logged["groups"], wanted.group):
-                    result.append(logged)
+            for request in (yield from decoder.decode(entry, header)):
+                seen["topic"].update(request["topics"])
+                seen["group"].update(request["groups"])
+                if _has_match(request["topics"], wanted.topic) and _has_match(request["groups"], wanted.group):
+                    result.append(request)
     return seen
 
 

@@ -15,6 +15,7 @@ from klamm.control.catching_up import finders
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
+from klamm.control.tracking.consumers import reads_of
 from klamm.control.tracking.ledger import Ledger, take_checks, withdraw_last_check
 from klamm.control.waiting.partitions import partitions_anywhere
 from klamm.control.waiting.record_counts import filled_twins, hint_at_other_topic
@@ -38,8 +39,6 @@ _REPEATING_S: Final = 5
 """The time for all checks at the end of a test or before a reset. A broken cluster must not hold up the next test."""
 _LAST_STEP_S: Final = 1
 _COMPARED_MAX: Final = 1000
-_LONG_POLL_MAX_MS: Final = 10_000
-"""How long before a check a fetch may have arrived that returns a later record. Clients wait 500 ms by default."""
 
 
 async def recheck(
@@ -113,7 +112,7 @@ async def _arrived_since(call: ControlCall, check: AbsenceCheck) -> list[results
 
 async def _batches_since(call: ControlCall, since_ms: int) -> list[BatchRow]:
     """Return the first batches that clients have written since a time."""
-    from klamm.control.requests.deliveries import logged
+    from klamm.control.requests.listing import logged
 
     requests = (await logged(call, "Produce", since_ms))[:_COMPARED_MAX]
     return [batch for request in requests for batch in request.content.batches if batch.offset >= 0]
@@ -125,19 +124,14 @@ async def _are_expected(call: ControlCall, check: AbsenceCheck, arrived: Sequenc
     It does if anyone has read one of them, for example because the test was only polling. It also does if a client has
     written new input, and another has fetched it: an application can copy the timestamp of its input.
     """
-    from klamm.control.requests.deliveries import deliveries_since
-
     if any(map(call.cluster.singleton(Ledger).has_returned, arrived)):
         return True
     offsets = {((record.topic, record.partition), record.offset) for record in arrived[:_COMPARED_MAX]}
     offsets.update(
         ((batch.topic, batch.partition), batch.offset) for batch in await _batches_since(call, check.time_ms)
     )
-    firsts = dict(sorted(offsets, reverse=True))
-    deliveries = await deliveries_since(call, check.time_ms - _LONG_POLL_MAX_MS)
-    return any(
-        each.partition in firsts and each.may_include(each.partition, firsts[each.partition]) for each in deliveries
-    )
+    reads = await reads_of(call.cluster)
+    return not reads.is_complete or bool(reads.reaching(dict(sorted(offsets, reverse=True))))
 
 
 async def _find_automatic_twin(call: ControlCall, topic: str) -> list[Finding]:
@@ -146,10 +140,9 @@ async def _find_automatic_twin(call: ControlCall, topic: str) -> list[Finding]:
     twins = await filled_twins(call, topic, automatic - call.cluster.singleton(Ledger).used_topics)
     if not twins:
         return []
-    from klamm.control.requests.deliveries import deliveries_since
-
-    fetched = {name for name, _ in (each.partition for each in await deliveries_since(call))}
-    if not (unread := [name for name in twins if name not in fetched]):
+    reads = await reads_of(call.cluster)
+    fetched = {name for name, _ in (each.partition for each in reads.deliveries)}
+    if not reads.is_complete or not (unread := [name for name in twins if name not in fetched]):
         return []
     text = (
         f"the test has checked the empty topic {topic}, but a client has created {unread[0]} by writing to it, and "

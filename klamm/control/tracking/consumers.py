@@ -5,22 +5,24 @@
 - The group of each connection. A Fetch request does not name its group, but a FindCoordinator request on the same
   connection does.
 - When each connection looked up the end of a partition. That shows whether a consumer's position may still change.
+- The table of deliveries (`deliveries.py`).
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Collection, Hashable, Sequence
+from collections.abc import Hashable, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.node_context import per_engine
+from klamm.control.tracking.deliveries import TABLE_APIS, DeliveryTable, Reads, merged
 from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
 
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
-    from klamm.control.call import ControlCall
+    from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
     from klamm.control.engine_interface import ConsumerFacts
     from klamm.control.node_context import NodeContext
     from klamm.kproto.request import RequestContext, TopicPartition
@@ -39,6 +41,7 @@ NOTED_APIS: Final = frozenset(
         apis.DELETE_GROUPS,
     }
 )
+_OBSERVED_APIS: Final = NOTED_APIS | TABLE_APIS
 _KEPT_MAX: Final = 10_000
 """The maximum number of entries in each table of `ConsumerNotes`.
 
@@ -70,6 +73,7 @@ class ConsumerNotes:
         """
         self.groups: dict[Hashable, str] = {}
         """Connection -> the last group whose coordinator it has looked up."""
+        self.deliveries = DeliveryTable(self.groups)
         self._lookups: dict[tuple[Hashable, TopicPartition], tuple[float, int]] = {}
         """When a connection last asked for the end of a partition, and how many quick lookups of its position
         librdkafka had then made in a row."""
@@ -90,10 +94,6 @@ class ConsumerNotes:
         if in_a_row > 1:
             settled_ms = max(settled_ms, at_ms + _RETRY_MAX_MS)
         return min(settled_ms, assigned_ms + _UNSETTLED_MAX_MS)
-
-    def has_lookup(self, partitions: Collection[TopicPartition]) -> bool:
-        """Return whether a client has asked for the end of one of these partitions."""
-        return any(partition in partitions for _, partition in self._lookups)
 
     def note(self, connection: Hashable, api_key: int, request: Any, response: Any) -> None:
         """Record a request of one of the `NOTED_APIS`."""
@@ -162,10 +162,10 @@ class ConsumerObserver:
 
     def __init__(self, broker: Broker) -> None:
         self.notes = ConsumerNotes()
-        self._clock = broker.kafka_clock
+        self._clock, self._metadata = broker.kafka_clock, broker.metadata
 
     def wants(self, context: RequestContext) -> bool:
-        return context.api_key in NOTED_APIS or context.api_key == apis.LIST_OFFSETS
+        return context.api_key in _OBSERVED_APIS
 
     def began(self, call: RequestCall) -> None:
         pass
@@ -173,19 +173,45 @@ class ConsumerObserver:
     def ended(self, call: RequestCall, response: Message | None) -> None:
         if call.request is None or response is None or call.connection is None:
             return
-        if call.context.api_key == apis.LIST_OFFSETS:
+        api_key = call.context.api_key
+        if api_key in TABLE_APIS:
+            self.notes.deliveries.note(call.context.client_id, api_key, call.request, response, self._topic_name)
+        if api_key == apis.LIST_OFFSETS:
             from klamm.server.handlers.api_versions import client_library
 
             library = client_library(call.connection.greeting)
             self.notes.note_lookups(call.connection.id, library, call.request, self._clock.time_ms())
-        else:
-            self.notes.note(call.connection.id, call.context.api_key, call.request, response)
+        elif api_key in NOTED_APIS:
+            self.notes.note(call.connection.id, api_key, call.request, response)
+
+    def _topic_name(self, topic_id: bytes) -> str | None:
+        topic = self._metadata.image.topics.by_id.get(topic_id)
+        return None if topic is None else topic.name
 
 
 async def watch_consumers(call: ControlCall) -> None:
-    """Start recording `ConsumerNotes` in all brokers. A reset clears the recorded subscriptions."""
+    """Start recording `ConsumerNotes` in all brokers. A reset clears the subscriptions and deliveries."""
+
+    async def save(node: ControlledNode) -> None:
+        from klamm.control.tracking.ledger import Ledger  # startup does not need this module
+
+        ledger = call.cluster.singleton(Ledger)
+        ledger.saved_reads = merged([ledger.saved_reads, await node.call(_take_reads, ())])
+
+    call.cluster.before_end["deliveries"] = save
     call.cluster.on_reset["subscriptions"] = _forget
     await call.cluster.repeat("consumers", _observe_consumers)
+
+
+async def reads_of(cluster: ControlledCluster) -> Reads:
+    """Return the deliveries of all brokers since the last reset, including those that a control has stopped."""
+    from klamm.control.tracking.ledger import Ledger
+
+    ledger = cluster.singleton(Ledger)
+    reads = merged([*await cluster.run_even_if_paused(_reads), ledger.saved_reads])
+    has_crashed = any(not node.is_ready and node.serving.node_id not in cluster.down for node in cluster.brokers)
+    is_known = not (has_crashed or cluster.unsaved_ms > ledger.reset_ms or cluster.is_encrypted)
+    return reads._replace(is_complete=reads.is_complete and is_known)
 
 
 async def _forget(call: ControlCall) -> None:
@@ -194,7 +220,9 @@ async def _forget(call: ControlCall) -> None:
 
 @per_engine(lambda engine: engine.observe_consumers)
 def _observe_consumers(context: NodeContext) -> None:
-    context.broker.observe(context.singleton(ConsumerObserver), True)
+    observer = context.singleton(ConsumerObserver)
+    context.broker.observe(observer, True)
+    context.broker.fetch_sessions.on_delivery = observer.notes.deliveries.add
 
 
 @per_engine(lambda engine: engine.consumer_notes)
@@ -204,10 +232,17 @@ def consumer_notes(context: NodeContext) -> ConsumerFacts:
 
 def _forget_subscriptions(context: NodeContext) -> None:
     consumer_notes(context).topics.clear()
+    consumer_notes(context).deliveries.clear()
 
 
-def has_looked_up_end(context: NodeContext, partitions: Collection[TopicPartition]) -> bool:
-    return consumer_notes(context).has_lookup(partitions)
+def _reads(context: NodeContext) -> Reads:
+    return consumer_notes(context).deliveries.reads()
+
+
+def _take_reads(context: NodeContext) -> Reads:
+    reads = _reads(context)
+    consumer_notes(context).deliveries.clear()  # the proxy of a Kafka broker outlives it, and would miss a reset
+    return reads
 
 
 def former_topics(context: NodeContext, group_id: str) -> Work[list[str]]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.control.tracking.deliveries import merged
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -57,6 +58,8 @@ class Ledger:
         """The topics that a control has written to, or of which it has returned or counted a record."""
         self.sought_groups: set[str] = set()
         """The groups that `seek` has moved."""
+        self.saved_reads = merged([])
+        """The deliveries of the brokers that have been stopped."""
         self.reset_ms = 0
 
     def add_counted(self, positions: Mapping[TopicPartition, int]) -> None:
@@ -149,7 +152,7 @@ def forget_topic(cluster: ControlledCluster, topic: str) -> None:
 def begin_again(cluster: ControlledCluster) -> None:
     """Forget everything after a reset or restore."""
     ledger = cluster.singleton(Ledger)
-    ledger.reset_ms = cluster.clock.time_ms()
+    ledger.reset_ms, ledger.saved_reads = cluster.clock.time_ms(), merged([])
     for facts in ledger.read_to, ledger.matched, ledger.used_topics, ledger.sought_groups:
         facts.clear()
     for scope in cluster.scopes.open.values():

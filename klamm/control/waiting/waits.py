@@ -24,11 +24,12 @@ from klamm.control.engine_interface import PartitionReader
 from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ControlError, NotYet
 from klamm.control.names import is_clear_typo, misspelling_of
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.tracking.consumers import former_topics, has_looked_up_end
+from klamm.control.tracking.consumers import former_topics
 from klamm.control.tracking.fetches import fetched_since, watch_fetches
 from klamm.control.tracking.member_tracker import tracker_of
 from klamm.control.waiting.dropped_records import hint_at_dropped
 from klamm.control.waiting.lag import Lag, explanations, lags_of
+from klamm.control.waiting.lag_doubts import find_unread_input, lag_of_assigned, uncommitted_partitions
 from klamm.control.waiting.partitions import awaited_partitions, partitions_anywhere
 from klamm.control.waiting.record_counts import check_max_records, wait_for_records
 from klamm.findings import Kind
@@ -427,7 +428,6 @@ async def _wait_for_lag(
     try:
         caught_up = await call.retry(attempt)
     except TimeoutError:
-        from klamm.control.waiting.lag_doubts import lag_of_assigned, uncommitted_partitions
 
         async def state() -> results.GroupLag:
             return (await attempt()).state
@@ -439,22 +439,13 @@ async def _wait_for_lag(
         if not call.timeout_s or not (received := await uncommitted_partitions(call)):
             raise
         caught_up = await call.retry(lambda: attempt(received))  # for a better message
-    if not caught_up.state["lag"] and await _may_not_have_read(call, caught_up):
-        from klamm.control.waiting.lag_doubts import warn_if_nothing_was_read
-
-        await warn_if_nothing_was_read(call, caught_up.state, caught_up.advanced, topic, is_share=caught_up.is_share)
+    if not caught_up.state["lag"]:
+        await find_unread_input(call, caught_up.state, caught_up.advanced, topic, is_share=caught_up.is_share)
     if caught_up.is_share:
         rows = caught_up.state["partitions"]
         with contextlib.suppress(KafkaError):  # a broker is stopping
             await hint_at_dropped(call, group_id, [(row["topic"], row["partition"]) for row in rows])
     return caught_up.state
-
-
-async def _may_not_have_read(call: ControlCall, caught_up: _CaughtUp) -> bool:
-    """Return False if a group's offsets prove that it has read a record, which saves decoding the request log."""
-    if caught_up.is_share or not caught_up.advanced:  # the broker chooses a share group's start offset by itself
-        return True
-    return any(await call.cluster.run_unless_paused(has_looked_up_end, set(caught_up.advanced)))
 
 
 async def _check_lag(

@@ -293,6 +293,12 @@ class _ConsumerFetch:
             for cached, data in self.results:
                 if data.records and (key := (cached.topic, cached.index)) in wants:
                     wants[key] = wants.pop(key)
+        if (on_delivery := self._broker.fetch_sessions.on_delivery) is not None:
+            for cached, data in self.results:
+                if data.records and cached.replica is not None:
+                    end = data.last_stable_offset if self._request.isolation_level else data.high_watermark
+                    topic = cached.replica.topic
+                    on_delivery(context.connection_id, context.client_id, topic, cached.index, cached.fetch_offset, end)
         return fetch_response(self.results, fetch.session_id, context.api_version, self._broker.replicas.image, context)
 
     def may_wait(self) -> bool:
@@ -337,7 +343,18 @@ class _ConsumerFetch:
         if self._request.min_bytes != 1 or self._max_bytes <= 0 or replicas.selects_by_rack:
             return None
         partitions, level = replicas.led(by_id=version >= 13), self._request.isolation_level
-        return native.c.fetch_small(self.fetch, partitions, version, level, self._max_bytes, may_wait, RealFile)
+        encoded = native.c.fetch_small(self.fetch, partitions, version, level, self._max_bytes, may_wait, RealFile)
+        if encoded and (on_delivery := self._broker.fetch_sessions.on_delivery) is not None:
+            # Native code sends all records up to the log end, and moves their partitions to the end of a session.
+            context = self._context
+            for cached in reversed(self.fetch.wants.values()):
+                replica: Any = cached.replica
+                end = replica.log.last_stable_offset if level else replica.log.high_watermark
+                if (first := cached.fetch_offset) < end:
+                    on_delivery(context.connection_id, context.client_id, replica.topic, cached.index, first, end)
+                elif self.fetch.session is not None:
+                    break
+        return encoded
 
     def finish_natively(self) -> None:
         if (encoded := self.read_natively(may_wait=False)) is None:

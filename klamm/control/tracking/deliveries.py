@@ -1,0 +1,177 @@
+"""The table of deliveries: which client has been sent which offsets of a partition since the last reset.
+
+Each broker keeps one row for each reader and partition, so the table does not grow with the traffic. klamm's Fetch
+handler updates it, and for Apache Kafka the proxy does. A fetch counts when the broker has answered it, even if a
+fault rule then holds or loses that response.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from klamm.kproto import apis
+from klamm.server.network.request_counts import is_service
+from klamm.system.real_time import monotonic
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Hashable, Iterable, Mapping
+
+    from klamm.kproto.request import TopicPartition
+
+TABLE_APIS: Final = frozenset(
+    {
+        apis.FIND_COORDINATOR, apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.STREAMS_GROUP_HEARTBEAT,
+        apis.OFFSET_FETCH, apis.LIST_OFFSETS, apis.SHARE_FETCH,
+    }
+)  # fmt: skip
+"""The APIs apart from Fetch that `DeliveryTable.note` needs."""
+_ROWS_MAX: Final = 50_000
+_LATEST: Final = -1
+
+ClientId: TypeAlias = str | None
+
+
+class Delivery(NamedTuple):
+    """What one reader has been sent of a partition, for the last time at `time_s`.
+
+    `group` is that of a share fetch, or the one whose coordinator the connection has looked up, or None. `first` is the
+    lowest offset. `end` is the end of what it could read then, so a response that had reached its
+    size limit has ended earlier.
+    """
+
+    client_id: ClientId
+    group: str | None
+    partition: TopicPartition
+    first: int
+    end: int
+    time_s: float
+
+
+class Reads(NamedTuple):
+    """The tables of some brokers.
+
+    - `named_s` has the time at which each client id has first named a group.
+    - `consumers` has those that have also joined the group, or asked for its offsets.
+    - `ends` has each offset that a client id has got as the end of a partition.
+    - Unless `is_complete`, the lack of a delivery proves nothing.
+    """
+
+    deliveries: list[Delivery]
+    named_s: dict[tuple[ClientId, str], float]
+    consumers: set[tuple[ClientId, str]]
+    ends: set[tuple[ClientId, TopicPartition, int]]
+    is_complete: bool = True
+
+    def of_group(self, group_id: str) -> Reads:
+        """Keep the deliveries that may have gone to a group.
+
+        A Fetch request does not name its group. It counts if its client id had already named the group, unless its
+        connection belongs to another one. So a test's own consumer is mistaken for the group's only if it has the same
+        client id, reads later, and has no group or finds its coordinator elsewhere.
+        """
+
+        def is_own(each: Delivery) -> bool:
+            if each.group is not None:
+                return each.group == group_id
+            return self.named_s.get((each.client_id, group_id), float("inf")) <= each.time_s
+
+        return self._replace(deliveries=list(filter(is_own, self.deliveries)))
+
+    def reaching(self, offsets: Mapping[TopicPartition, int]) -> set[TopicPartition]:
+        """Return the partitions in which someone has been sent a record at or after the given offset."""
+        return {each.partition for each in self.deliveries if offsets.get(each.partition, each.end) < each.end}
+
+
+def merged(parts: Iterable[Reads]) -> Reads:
+    whole, rows = Reads([], {}, set(), set()), dict[object, Delivery]()
+    for part in parts:
+        for each in part.deliveries:
+            known = rows.get(key := (each.client_id, each.group, each.partition), each)
+            first, end, time_s = min(known.first, each.first), max(known.end, each.end), max(known.time_s, each.time_s)
+            rows[key] = each._replace(first=first, end=end, time_s=time_s)
+        for name, time_s in part.named_s.items():
+            whole.named_s[name] = min(time_s, whole.named_s.get(name, time_s))
+        whole.consumers.update(part.consumers)
+        whole.ends.update(part.ends)
+        whole = whole._replace(is_complete=whole.is_complete and part.is_complete)
+    return whole._replace(deliveries=list(rows.values()))
+
+
+class _Row:
+    __slots__ = ("end", "first", "time_s")
+
+    def __init__(self, first: int, end: int) -> None:
+        self.first, self.end, self.time_s = first, end, monotonic()
+
+
+class DeliveryTable:
+    """One broker's table. `groups` has the group whose coordinator each connection has looked up."""
+
+    def __init__(self, groups: Mapping[Hashable, str]) -> None:
+        self._groups = groups
+        self.clear()
+
+    def clear(self) -> None:
+        self._rows: dict[tuple[ClientId, str | None, str, int], _Row] = {}
+        self._reads = Reads([], {}, set(), set())
+
+    def add(
+        self, connection: Hashable, client_id: ClientId, topic: str, index: int, first: int, end: int, group: str = ""
+    ) -> None:
+        """Count the records of a fetch. This is on the path of every Fetch in a test cluster."""
+        row = self._rows.get(key := (client_id, group or self._groups.get(connection), topic, index))
+        if row is None:
+            if self._has_room():
+                self._rows[key] = _Row(first, end)
+        else:
+            row.time_s = monotonic()
+            if end > row.end:
+                row.end = end
+            if first < row.first:
+                row.first = first
+
+    def note(
+        self, client_id: ClientId, api_key: int, request: Any, response: Any, name_of: Callable[[bytes], str | None]
+    ) -> None:
+        """Record a request of one of the `TABLE_APIS`. `name_of` returns a topic's name for its id."""
+        if api_key == apis.SHARE_FETCH:
+            for topic in response.responses:
+                for row in topic.partitions:
+                    if row.acquired_records and (name := name_of(bytes(topic.topic_id))):
+                        first, last = row.acquired_records[0].first_offset, row.acquired_records[-1].last_offset
+                        self.add(None, client_id, name, row.partition_index, first, last + 1, request.group_id)
+        elif is_service(client_id) or not self._has_room():
+            return
+        elif api_key == apis.LIST_OFFSETS:
+            rows = ((topic.name, row) for topic in request.topics for row in topic.partitions)
+            latest = {(name, row.partition_index) for name, row in rows if row.timestamp == _LATEST}
+            ends = (((topic.name, row.partition_index), row) for topic in response.topics for row in topic.partitions)
+            self._reads.ends.update((client_id, key, row.offset) for key, row in ends if key in latest)
+        else:
+            for group_id in _groups_of(api_key, request):
+                self._reads.named_s.setdefault((client_id, group_id), monotonic())
+                if api_key != apis.FIND_COORDINATOR:
+                    self._reads.consumers.add((client_id, group_id))
+
+    def reads(self) -> Reads:
+        """Return a copy, without the reads of klamm's own nodes and services."""
+        rows = [
+            Delivery(client_id, group, (topic, index), row.first, row.end, row.time_s)
+            for (client_id, group, topic, index), row in self._rows.items()
+            if not is_service(client_id)
+        ]
+        return merged([self._reads._replace(deliveries=rows)])
+
+    def _has_room(self) -> bool:
+        if len(self._reads.ends) > _ROWS_MAX:  # a client polls the end of a growing topic; that proves no read
+            self._reads.ends.clear()
+        if len(self._rows) + len(self._reads.named_s) >= _ROWS_MAX:
+            self._reads = self._reads._replace(is_complete=False)
+        return self._reads.is_complete
+
+
+def _groups_of(api_key: int, request: Any) -> list[str]:
+    if api_key == apis.FIND_COORDINATOR:
+        return [] if request.key_type else request.coordinator_keys or [request.key]
+    return [each.group_id for each in getattr(request, "groups", None) or [request]]
