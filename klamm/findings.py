@@ -87,6 +87,7 @@ class Kind(Enum):
     UNCLEAN_STOP = _WARNS, "A node did not stop in time, and was killed."
 
     # Applications and test runners
+    FAILED_SHUTDOWN = _STOPS, "An application has failed while it was stopped."
     DOUBTFUL_SHUTDOWN = _WARNS, "An application may have failed while it was running or stopping."
     LEFT_GROUP = _HINTS, "An application has kept running after some consumer had left its group."
     EARLIER_CRASH = _WARNS, "A test has passed without a shared application, which has crashed in an earlier test."

@@ -31,7 +31,7 @@ const (
 // Its crash is returned once: by the current or next wait, or else by Stop or Wait. A crash that nothing has
 // returned fails the test.
 type Application struct {
-	cluster   *Cluster
+	cluster   *Cluster // that of the test that has started it, if that is known
 	name      string
 	isOfTest  bool
 	isCommand bool
@@ -58,6 +58,7 @@ type launch struct {
 
 // A wait is a running control that a crash must end.
 type wait struct {
+	test   *watch
 	cancel context.CancelFunc
 	crash  error
 }
@@ -113,7 +114,8 @@ func callFunction(ctx context.Context, function func(context.Context) error) err
 func (c *Cluster) newApplication(name string, begin func(*launch) (func() error, error)) *Application {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return &Application{cluster: c, name: "the application " + name, isOfTest: len(c.watches) > 0, begin: begin}
+	own := &Cluster{clusterState: c.clusterState, test: c.owner()}
+	return &Application{cluster: own, name: "the application " + name, isOfTest: len(c.watches) > 0, begin: begin}
 }
 
 func (a *Application) start() error {
@@ -169,14 +171,21 @@ func (a *Application) crashWith(err error) {
 	c := a.cluster
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if l := a.current.Load(); len(c.waits) == 0 || (l != nil && l.isStopping.Load()) {
+	waits := slices.DeleteFunc(slices.Clone(c.waits), func(w *wait) bool { return !a.concerns(w.test) })
+	if l := a.current.Load(); len(waits) == 0 || (l != nil && l.isStopping.Load()) {
 		a.crash = err
 		return
 	}
-	for _, w := range c.waits {
+	for _, w := range waits {
 		w.crash = errors.Join(w.crash, err)
 		w.cancel()
 	}
+}
+
+// concerns reports whether the application is a test's own or a shared one. It is true if the test is not known.
+func (a *Application) concerns(test *watch) bool {
+	owner := a.cluster.test
+	return owner == nil || test == nil || test.isWithin(owner) || owner.isWithin(test)
 }
 
 func (a *Application) takeCrash() error {
@@ -301,9 +310,9 @@ func (l *launch) await(ctx context.Context) error {
 func (c *Cluster) guard(ctx context.Context, run func(context.Context) error) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	w := &wait{cancel: cancel}
 	c.mu.Lock()
-	crashes := c.takeCrashes()
+	w := &wait{test: c.owner(), cancel: cancel}
+	crashes := c.takeCrashes(func(a *Application) bool { return a.concerns(w.test) })
 	if crashes == nil {
 		c.waits = append(c.waits, w)
 	}
@@ -340,15 +349,17 @@ func (c *Cluster) lastOutputs() (text string) {
 }
 
 // takeCrashes returns the crashes that nothing has returned yet. The caller holds the lock.
-func (c *Cluster) takeCrashes() (crashes error) {
+func (c *Cluster) takeCrashes(isChosen func(*Application) bool) (crashes error) {
 	for _, a := range c.applications {
-		crashes, a.crash = errors.Join(crashes, a.crash), nil
+		if isChosen(a) {
+			crashes, a.crash = errors.Join(crashes, a.crash), nil
+		}
 	}
 	return crashes
 }
 
 // crashes returns the crashes that nothing has returned yet, including those that are just being recorded.
-func (c *Cluster) crashes() error {
+func (c *Cluster) crashes(isChosen func(*Application) bool) error {
 	c.mu.Lock()
 	all := slices.Clone(c.applications)
 	c.mu.Unlock()
@@ -359,7 +370,7 @@ func (c *Cluster) crashes() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.takeCrashes()
+	return c.takeCrashes(isChosen)
 }
 
 // stopApplications stops the applications that are due, latest first, and returns their crashes.

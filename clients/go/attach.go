@@ -57,6 +57,7 @@ func Connect(ctx context.Context, controlURL string) (*Cluster, error) {
 	}
 	c.isAttached = true
 	c.ready.Control, c.end = controlURL, func() error { return nil }
+	c.scope = c.beginScope(0, "run", false)
 	return c, nil
 }
 

@@ -10,8 +10,10 @@ package klamm
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
@@ -35,23 +37,31 @@ const (
 
 // A Cluster is a running klamm. Its methods can be called from any goroutine.
 type Cluster struct {
+	*clusterState
+	test *watch // the test whose calls these are, if [Cluster.Watch] has returned this Cluster
+}
+
+// A clusterState is what all handles of a cluster have in common.
+type clusterState struct {
 	ready   ready
 	client  *http.Client
 	end     func() error // stops the cluster, or detaches from it
 	closing sync.Once
+	scope   scopeID // has the calls outside tests
 
 	isAttached, failsOnWarnings bool
+	hasRules, isGone            atomic.Bool
 
-	mu            sync.Mutex
-	watches       []*watch // the tests that are running
-	rules         []trackedRule
-	failures      []failure
-	warnings      []string // those that have yet to fail a test
-	checkedTopics []string // those that have a check for absence
-	applications  []*Application
-	lastStopMs    atomic.Int64 // when the test has last stopped an application, which explains the departures of consumers until then
-	waits         []*wait
-	isClosed      bool
+	overlapMu sync.Mutex
+	overlap   scopeID // has the calls that may belong to any of several running tests, until the last one ends
+
+	mu           sync.Mutex
+	watches      []*watch // the tests that are running
+	warnings     []string // those from outside a test that have yet to fail one
+	applications []*Application
+	lastStopMs   atomic.Int64 // when the test has last stopped an application, which explains the departures of consumers until then
+	waits        []*wait
+	isClosed     bool
 }
 
 // ready is the line that "klamm embed" prints.
@@ -93,10 +103,7 @@ func Start(t testing.TB, options ...Options) *Cluster {
 		t.Fatal(err)
 	}
 	c.closeAfter(t)
-	for i := range c.rules {
-		c.rules[i].isOfTest = true
-	}
-	c.watch(t, time.UnixMilli(0))
+	c.watch(t, true)
 	return c
 }
 
@@ -124,9 +131,8 @@ func Launch(ctx context.Context, options Options) (*Cluster, error) {
 	if c.ready, c.end, err = startCluster(ctx, program, spec, max(stopTimeout, options.StartTimeout), options.OwnProcess); err != nil {
 		return nil, err
 	}
-	for i := range len(options.Faults) + len(options.Rules) {
-		c.rules = append(c.rules, trackedRule{id: FaultID(i + 1)})
-	}
+	c.hasRules.Store(len(options.Faults)+len(options.Rules) > 0)
+	c.scope = c.beginScope(0, "run", true)
 	return c, nil
 }
 
@@ -141,7 +147,8 @@ func withDefaultTimeout(ctx context.Context, timeout time.Duration) (context.Con
 func newCluster() (*Cluster, error) {
 	fails, err := failsOnWarnings()
 	// A transport of its own has no proxy, and tests do not replace it.
-	return &Cluster{client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, failsOnWarnings: fails}, err
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	return &Cluster{clusterState: &clusterState{client: client, failsOnWarnings: fails}}, err
 }
 
 func executable() (string, error) {
@@ -194,18 +201,21 @@ func (c *Cluster) Close() error { return c.warnOfFailure(c.close()) }
 
 func (c *Cluster) close() (err error) {
 	c.closing.Do(func() {
-		_, unused := c.check(c.take(anyRule), true)
-		c.undoFailures(func(f failure) bool { return !f.outlastsPassedTest })
+		unused := c.show(c.endScope(c.scope, passed, Args{"keep_open": true}))
 		c.mu.Lock()
 		c.isClosed = true
 		watches := slices.Clone(c.watches)
 		c.mu.Unlock()
-		err = errors.Join(unused, c.crashes(), c.stopApplications(func(*Application) bool { return true }))
-		c.endChecks(err == nil && !slices.ContainsFunc(watches, func(w *watch) bool { return w.t.Failed() }))
-		c.takeFailures(func(failure) bool { return !c.isAttached }) // a test that fails can still end an attached one's outage
-		if len(watches) == 0 {                                      // otherwise the test's end takes them, which no deferred call can discard
-			err = errors.Join(err, c.takeWarnings())
+		all := func(*Application) bool { return true }
+		err = errors.Join(unused, c.crashes(all), c.stopApplications(all))
+		ended := c.endScope(c.scope, passed, nil)
+		if err == nil && !slices.ContainsFunc(watches, func(w *watch) bool { return w.t.Failed() }) {
+			err = c.show(ended)
 		}
+		if len(watches) == 0 { // otherwise the test's end takes them, which no deferred call can discard
+			err = errors.Join(err, c.takeWarnings(&c.warnings))
+		}
+		c.isGone.Store(!c.isAttached)
 		err = errors.Join(err, c.end())
 	})
 	return err
@@ -217,4 +227,28 @@ func (c *Cluster) closeAfter(t testing.TB) {
 			t.Error(err)
 		}
 	})
+}
+
+// followRelocation takes the new addresses from the result of the control "node", if it has relocated the node.
+func (c *Cluster) followRelocation(body []byte) {
+	var state NodeState
+	if json.Unmarshal(body, &state) != nil || state.BootstrapServers == "" {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ready.BootstrapServers = state.BootstrapServers
+	c.ready.ClientConfig["bootstrap.servers"] = state.BootstrapServers
+	for i, node := range c.ready.Nodes {
+		if node.ID == state.ID {
+			c.ready.Nodes[i].Address = state.Address
+		}
+	}
+}
+
+// addresses returns a copy of the fields that a relocation changes.
+func (c *Cluster) addresses() ready {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return ready{BootstrapServers: c.ready.BootstrapServers, ClientConfig: maps.Clone(c.ready.ClientConfig), Nodes: slices.Clone(c.ready.Nodes)}
 }

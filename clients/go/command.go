@@ -65,7 +65,8 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 	}
 	command.Args, command.Env = slices.Clone(command.Args), maps.Clone(command.Env)
 	words, _ := command.with(c.addresses())
-	a := c.newApplication(commandName(words), func(l *launch) (func() error, error) {
+	var a *Application
+	a = c.newApplication(commandName(words), func(l *launch) (func() error, error) {
 		words, variables := command.with(l.addresses)
 		cmd := exec.Command(words[0], words[1:]...)
 		cmd.Dir = command.Dir
@@ -75,7 +76,7 @@ func (c *Cluster) RunCommand(command Command) (*Application, error) {
 			return nil, fmt.Errorf("klamm: cannot run %s: %w", words[0], err)
 		}
 		l.process, l.interrupt = p, p.terminate
-		return func() error { return p.await(l, c, command.StopStatus) }, nil
+		return func() error { return p.await(l, a.cluster, command.StopStatus) }, nil
 	})
 	a.isCommand = true
 	if err := a.start(); err != nil {
@@ -236,33 +237,29 @@ func (p *process) await(l *launch, c *Cluster, stopStatus *int) error {
 	p.tree.close()
 	p.awaitOutput(outputTime)
 	before, after := p.printedAroundStop()
-	isFailed := err != nil
+	var status *int
 	when := ""
-	doubt := doubtAboutOutput(before+after, l.leftGroup.Load())
 	wasKilled = wasKilled || (wasStopping && runtime.GOOS == "windows") // Windows has no SIGTERM
-	if wasKilled {
-		isFailed = false
-	} else if wasStopping && p.cmd.ProcessState != nil {
-		status := stoppedStatus(p.cmd.ProcessState)
-		isFailed = hasFailed(status, stopStatus, before+after, after)
-		if doubt == "" {
-			doubt = doubtAboutStop(status, stopStatus, after)
-		}
+	if wasStopping && !wasKilled && p.cmd.ProcessState != nil {
+		status = Status(stoppedStatus(p.cmd.ProcessState))
 		when = " after SIGTERM"
 		if stopStatus != nil {
 			when += fmt.Sprintf(" (its StopStatus is %d)", *stopStatus)
 		}
 	}
-	if !isFailed && doubt == "" {
+	judged := verdict{HasFailed: true}
+	if err == nil || wasKilled || status != nil {
+		judged = c.judgeShutdown(status, stopStatus, before, after, l.leftGroup.Load())
+	}
+	if judged == (verdict{}) {
 		return nil
 	}
 	how, output := when+", and has printed nothing", ""
 	if last := p.lastLines(c); last != "" {
 		how, output = when, ". Its last output:\n"+last
 	}
-	if !isFailed {
-		reason, _ := c.redact(doubt)
-		c.warn("%s may have failed: %s\nthe command has ended with %v%s%s", l.name, reason, p.cmd.ProcessState, how, output)
+	if !judged.HasFailed {
+		c.warn("%s may have failed: %s\nthe command has ended with %v%s%s", l.name, judged.Reason, p.cmd.ProcessState, how, output)
 		return nil
 	}
 	if err == nil {

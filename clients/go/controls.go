@@ -50,13 +50,11 @@ func (c *Cluster) Control(ctx context.Context, name string, args Args, result an
 		return fmt.Errorf("klamm: %s: %w", name, err)
 	}
 	if name == "reset" || name == "restore" {
-		c.adoptRules(anyRule) // the report that lists them begins at the last reset
 		c.beforeReset()
 	}
 	send := func(ctx context.Context) error {
 		warnings, err := c.send(ctx, name, args, timeoutOf(ctx, name), result)
 		c.warnOfAll(warnings)
-		c.trackFailure(name, args, err)
 		return err
 	}
 	if isWait(name, args) {
@@ -84,6 +82,9 @@ func timeoutOf(ctx context.Context, control string) time.Duration {
 func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time.Duration, result any) ([]string, error) {
 	all := Args{"timeout": duration(timeout)}
 	maps.Copy(all, args)
+	if all["scope"] == nil {
+		all["scope"] = c.currentScope()
+	}
 	// The request outlives the deadline, because its response explains the timeout.
 	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -112,11 +113,9 @@ func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time
 	} else if err != nil {
 		return nil, err
 	}
-	if ctx.Value(isOwnKey{}) == nil {
-		c.observe(name, body)
-	}
-	c.trackAbsence(name, args, body)
-	if name == "node" {
+	if name == "fault" {
+		c.hasRules.Store(true)
+	} else if name == "node" {
 		c.followRelocation(body)
 	}
 	if result == nil {
@@ -411,8 +410,8 @@ func (c *Cluster) Fault(ctx context.Context, rule Rule) (FaultID, error) {
 	if err != nil {
 		return 0, err
 	}
+	args["has_handle"] = true
 	result, err := call[RuleState](ctx, c, "fault", args)
-	c.update(result.ID, func(r *trackedRule) { r.isByName = false })
 	return result.ID, err
 }
 

@@ -6,9 +6,12 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -33,7 +36,7 @@ func TestWarningsCanFailTheirTest(t *testing.T) {
 	c, ctx := launch(t, klamm.Options{Topics: []string{"dead", "other"}}), within(t, 5*time.Minute)
 
 	must(c.PauseNodeWith(ctx, 1, klamm.FailureOptions{NoFailover: true}))
-	contains(t, failuresOf(t, c, func() { ok(c.Reset(ctx)) }), "ends the pause of node 1")
+	contains(t, failuresOf(t, c, func() { ok(c.Reset(ctx)) }), "ended the pause of node 1")
 	equal(t, failuresOf(t, c, func() {
 		must(c.PauseNodeWith(ctx, 1, klamm.FailureOptions{NoFailover: true}))
 		ok(c.Reset(ctx))
@@ -87,11 +90,50 @@ func TestWarningsCanFailTheirTest(t *testing.T) {
 	contains(t, err, `KLAMM_FAIL_ON_WARNINGS must be 1, true, 0 or false, not "yes"`)
 }
 
+func TestParallelTestsGetOnlyWhatTheirOwnCallsHaveCaused(t *testing.T) {
+	t.Setenv("KLAMM_FAIL_ON_WARNINGS", "1")
+	shared, ctx := launch(t, klamm.Options{Brokers: 3, Topics: []string{"other"}}), within(t, 5*time.Minute)
+	ok(shared.CreateTopic(ctx, "dead", klamm.TopicOptions{}))
+	must(shared.MoveLeader(ctx, "dead", 0, 1)) // writeLate uses the first broker
+	var ready sync.WaitGroup
+	tests := map[string]*recorder{}
+	for name, body := range map[string]func(c *klamm.Cluster){
+		"early": func(c *klamm.Cluster) {
+			ok(c.CheckMaxRecords(ctx, "dead", 0))
+			writeLate(c, "dead")
+		},
+		"unused": func(c *klamm.Cluster) { must(c.Fault(ctx, klamm.Rule{Do: klamm.Count, API: "EndTxn"})) },
+		"crash":  func(c *klamm.Cluster) { c.Run(func(context.Context) error { return errors.New("broken") }) },
+		"clean": func(c *klamm.Cluster) {
+			must(c.Produce(ctx, "other", "tea"))
+			ok(c.WaitForRecords(ctx, "other", 1))
+		},
+	} {
+		tests[name] = &recorder{TB: t}
+		own := shared.Watch(tests[name])
+		ready.Add(1)
+		go func() { defer ready.Done(); body(own) }()
+	}
+	ready.Wait()
+	ended := func(name string) string {
+		failures, _, _ := strings.Cut(tests[name].end(), "what klamm saw")
+		return strings.Join(regexp.MustCompile("too early|never applied|broken|warned").FindAllString(failures, -1), ", ")
+	}
+	equal(t, ended("early"), "warned, too early")
+
+	tests["pausing"] = &recorder{TB: t}
+	must(shared.Watch(tests["pausing"]).PauseNodeWith(ctx, 3, klamm.FailureOptions{NoFailover: true}))
+	isPaused := func() bool { return strings.Contains(must(shared.Report(ctx, time.Time{})).Text, "node 3 is paused") }
+	equal(t, []any{ended("clean"), ended("unused"), isPaused()}, []any{"", "never applied", true})
+	equal(t, []any{ended("pausing"), isPaused(), ended("crash")}, []any{"", false, "broken"})
+	equal(t, strings.Contains(tests["unused"].log, "produce topic=other"), false)
+}
+
 func TestAWarningIsOnlyPrintedByDefault(t *testing.T) {
 	t.Setenv("KLAMM_FAIL_ON_WARNINGS", "0")
 	c, ctx := launch(t, klamm.Options{}), within(t, 5*time.Minute)
 	must(c.PauseNodeWith(ctx, 1, klamm.FailureOptions{NoFailover: true}))
-	contains(t, standardError(t, func() { equal(t, failuresOf(t, c, func() { ok(c.Reset(ctx)) }), "") }), "ends the pause")
+	contains(t, standardError(t, func() { equal(t, failuresOf(t, c, func() { ok(c.Reset(ctx)) }), "") }), "ended the pause")
 }
 
 func TestOnlyATestThatHasPassedLeavesItsOutage(t *testing.T) {

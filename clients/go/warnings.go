@@ -32,8 +32,12 @@ func (c *Cluster) warn(format string, args ...any) {
 	warn("%s", text)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.failsOnWarnings && !slices.Contains(c.warnings, text) {
-		c.warnings = append(c.warnings, text)
+	kept := &c.warnings
+	if w := c.owner(); w != nil && !w.hasEnded {
+		kept = &w.warnings
+	}
+	if c.failsOnWarnings && !slices.Contains(*kept, text) {
+		*kept = append(*kept, text)
 	}
 }
 
@@ -51,12 +55,12 @@ func (c *Cluster) warnOfFailure(err error) error {
 	return err
 }
 
-// takeWarnings returns the failure that the warnings since the last call cause, or nil.
-func (c *Cluster) takeWarnings() error {
+// takeWarnings empties a list of warnings, and returns the failure that they cause, or nil.
+func (c *Cluster) takeWarnings(kept *[]string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	texts := c.warnings
-	c.warnings = nil
+	texts := *kept
+	*kept = nil
 	if len(texts) == 0 {
 		return nil
 	}

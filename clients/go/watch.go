@@ -1,22 +1,21 @@
 package klamm
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 )
 
 // A watch follows one test that uses a cluster.
 type watch struct {
-	t     testing.TB
-	since time.Time
-	// earlierWarnings are those that were waiting for a test when this one began.
-	earlierWarnings []string
+	t        testing.TB
+	scope    scopeID
+	warnings []string // those that have yet to fail it; guarded by the cluster's lock, like hasEnded
+	hasEnded bool
 
 	mu       sync.Mutex
 	failures error
@@ -24,30 +23,51 @@ type watch struct {
 	report, beforeReset string
 }
 
-func (w *watch) isWithin(parent *watch) bool {
-	return strings.HasPrefix(w.t.Name(), parent.t.Name()+"/")
+// isWithin reports whether the test is the other one, or one of its subtests.
+func (w *watch) isWithin(other *watch) bool {
+	return w == other || strings.HasPrefix(w.t.Name(), other.t.Name()+"/")
 }
 
-// hasPassed needs the lock of w.
-func (w *watch) hasPassed() bool { return !w.t.Failed() && !w.t.Skipped() && w.failures == nil }
+// outcome needs the lock of w.
+func (w *watch) outcome() string {
+	if w.t.Skipped() && !w.t.Failed() {
+		return skipped
+	} else if w.t.Failed() || w.failures != nil {
+		return failed
+	}
+	return passed
+}
 
 // Watch is for a test that shares a cluster. When the test ends, the applications that it has started are stopped,
 // its checks for absence are repeated, and its pauses, isolations and expired certificates are undone.
 // A test that does not pass also ends its outage.
 // It fails if an application has crashed unnoticed, a rule never applied, or a rule's control has failed.
 // The rules of a test that does not pass are removed. The log of a failed test gets the report for the time since this call.
-func (c *Cluster) Watch(t testing.TB) {
+//
+// Watch returns a Cluster whose calls belong to this test, even if others run in parallel. Calls through the original
+// belong to the only running test, or else to the test that ends last.
+//
+//	cluster := shared.Watch(t)
+func (c *Cluster) Watch(t testing.TB) *Cluster {
 	t.Helper()
-	c.watch(t, time.Now().Add(-time.Millisecond))
+	return c.watch(t, false)
 }
 
-func (c *Cluster) watch(t testing.TB, since time.Time) {
+func (c *Cluster) watch(t testing.TB, fromStartup bool) *Cluster {
 	t.Helper()
-	w := &watch{t: t, since: since}
+	w, parent := &watch{t: t}, c.scope
+	c.mu.Lock()
+	for _, other := range c.watches { // a parent test comes before its subtests
+		if w.isWithin(other) {
+			parent = other.scope
+		}
+	}
+	c.mu.Unlock()
+	w.scope = c.beginScope(parent, "test", fromStartup)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.watches = append(c.watches, w)
-	w.earlierWarnings = slices.Clone(c.warnings)
+	own := &Cluster{clusterState: c.clusterState, test: w}
 	t.Cleanup(func() {
 		t.Helper()
 		c.mu.Lock()
@@ -56,77 +76,70 @@ func (c *Cluster) watch(t testing.TB, since time.Time) {
 		c.mu.Unlock()
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		c.settle(w, isLast)
-		if t.Skipped() { // it cannot fail, so it leaves them to a later test
-			c.mu.Lock()
-			c.warnings = append(c.warnings, w.earlierWarnings...)
-			c.mu.Unlock()
-		}
-		if isLast {
-			c.takeFailures(func(f failure) bool { return f.owner != nil }) // a test that has passed leaves its outage
-		}
+		own.settle(isLast)
 		if w.failures != nil && !t.Skipped() {
 			t.Error(w.failures)
 		}
-		if text := strings.TrimSpace(w.beforeReset + "\n\n" + w.report); text != "" && t.Failed() {
+		if text := strings.TrimSpace(w.beforeReset + "\n\n" + c.titled(w.report)); text != "" && t.Failed() {
 			t.Logf("what klamm saw\n%s", text)
 		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		w.hasEnded = true
 	})
+	return own
 }
 
-// settle checks the rules and stops the applications of a test that is over, and takes the report if it has failed.
-// Unless isLast, the rules and applications can belong to another test. The caller holds the lock of w.
-func (c *Cluster) settle(w *watch, isLast bool) {
-	takeReport := func() {
-		if w.report == "" && (w.t.Failed() || w.failures != nil) {
-			w.report = c.reportText(w.since)
-		}
+// owner returns the test that a call belongs to, or nil if there is none or it may be any of several.
+// The caller holds the lock.
+func (c *Cluster) owner() *watch {
+	if c.test != nil {
+		return c.test
+	} else if last := len(c.watches) - 1; last >= 0 && c.isInnermost(c.watches[last]) {
+		return c.watches[last]
 	}
-	takeReport() // while the applications are still in their groups
-	// A skipped test cannot fail, so it leaves the crash of a shared application to a later test, or to Close.
-	if (isLast || c.isInnermost(w)) && !w.t.Skipped() {
-		w.failures = errors.Join(w.failures, c.crashes())
-		takeReport()
-	}
-	endWarnings := func() {
-		if warned := c.takeWarnings(); w.hasPassed() {
-			w.failures = warned
-		}
-		takeReport()
-		isFailed := !w.hasPassed()
-		c.undoFailures(func(f failure) bool { return f.owner == w && f.outlastsPassedTest && isFailed })
-	}
-	if !isLast {
-		if c.isInnermost(w) {
-			endWarnings()
-		}
-		return
-	}
-	kept, unused := c.check(c.take(func(r trackedRule) bool { return r.isOfTest }), !w.hasPassed())
-	w.failures = errors.Join(w.failures, unused)
-	takeReport()
-	// First, because an application may wait for a paused node.
-	isFailed := !w.hasPassed()
-	c.undoFailures(func(f failure) bool { return f.owner != nil && (!f.outlastsPassedTest || isFailed) })
-	w.failures = errors.Join(w.failures, c.stopApplications(func(a *Application) bool { return a.isOfTest }))
-	c.endChecks(w.hasPassed())
-	endWarnings()
-	if w.failures != nil {
-		_, _ = c.check(kept, true)
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.rules = append(c.rules, kept...) // a test that has passed may leave a rule for later tests
+	return nil
 }
 
-// isInnermost reports whether all other running tests are parents of this one.
+// isInnermost reports whether all other running tests are parents of this one. The caller holds the lock.
 func (c *Cluster) isInnermost(w *watch) bool {
+	return !slices.ContainsFunc(c.watches, func(other *watch) bool { return !w.isWithin(other) })
+}
+
+// settle ends the scope and the applications of c's test, which is over. The last test also gets what may belong to
+// any test. The caller holds the lock of the test.
+func (c *Cluster) settle(isLast bool) {
+	w := c.test
+	scopes := []scopeID{w.scope}
+	if isLast {
+		scopes = append(scopes, c.takeOverlap())
+	}
+	end := func(keepOpen bool) {
+		for _, scope := range scopes {
+			ended := c.endScope(scope, w.outcome(), Args{"keep_rules": true, "keep_open": keepOpen})
+			w.failures, w.report = errors.Join(w.failures, c.show(ended)), cmp.Or(w.report, ended.Report)
+		}
+	}
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	return !slices.ContainsFunc(c.watches, func(other *watch) bool {
-		return other != w && !w.isWithin(other)
-	})
+	takesShared := c.isInnermost(w) && !w.t.Skipped() // a skipped test cannot fail, so it leaves that to a later one
+	c.mu.Unlock()
+	isOwn := func(a *Application) bool { return a.cluster.test == w || (isLast && a.isOfTest) }
+	w.failures = errors.Join(w.failures, c.crashes(func(a *Application) bool { return takesShared || isOwn(a) }))
+	end(true) // first, because an application may wait for a paused node
+	w.failures = errors.Join(w.failures, c.stopApplications(isOwn))
+	outcome := w.outcome()
+	end(false)
+	if takesShared {
+		c.mu.Lock()
+		w.warnings, c.warnings = append(c.warnings, w.warnings...), nil
+		c.mu.Unlock()
+	}
+	if warned := c.takeWarnings(&w.warnings); w.outcome() == passed {
+		w.failures = warned
+	}
+	if w.outcome() != outcome {
+		end(false)
+	}
 }
 
 // beforeReset saves the reports of failed tests, which a reset or restore would empty.
@@ -138,16 +151,15 @@ func (c *Cluster) beforeReset() {
 	for _, w := range watches {
 		w.mu.Lock()
 		if isOver(w.t) {
-			c.settle(w, len(watches) == 1)
+			(&Cluster{clusterState: c.clusterState, test: w}).settle(len(watches) == 1)
 		} else if w.t.Failed() && w.beforeReset == "" {
-			if text := c.reportText(w.since); text != "" {
-				w.beforeReset = "before the reset, " + text
+			var report Report
+			_, _ = c.send(context.Background(), "report_scope", Args{"scope": w.scope}, controlTimeout, &report)
+			if report.Text != "" {
+				w.beforeReset = "before the reset, " + c.titled(report.Text)
 			}
 		}
 		w.mu.Unlock()
-	}
-	if len(watches) > 0 {
-		c.warnOfReset(watches[len(watches)-1])
 	}
 }
 
@@ -155,14 +167,4 @@ func (c *Cluster) beforeReset() {
 func isOver(t testing.TB) bool {
 	test, ok := t.(interface{ Context() context.Context })
 	return ok && test.Context().Err() != nil
-}
-
-func (c *Cluster) reportText(since time.Time) string {
-	var report Report
-	if err := c.ownReport(Args{"since": max(since.UnixMilli(), 0)}, controlTimeout, &report); err != nil {
-		return err.Error()
-	} else if report.Text == "" {
-		return ""
-	}
-	return fmt.Sprintf("cluster %s\n%s", c.addresses().BootstrapServers, report.Text)
 }

@@ -8,7 +8,6 @@ const { ControlError, describe, post } = require("./lib/control-port.js");
 const { embed } = require("./lib/embedded.js");
 const { ApplicationError } = require("./lib/launches.js");
 const { matchingRecords } = require("./lib/record-waits.js");
-const { IS_INTERNAL } = require("./lib/rule-checks.js");
 const { failsOnWarnings, warn, warnAndThrow } = require("./lib/warnings.js");
 const { watcherOf } = require("./lib/watcher.js");
 const { camelCase, isObject, toArguments, toRecord, toSpec, typesOf } = require("./lib/wire.js");
@@ -25,16 +24,14 @@ async function start(options = {}) {
   if (!(Number.isFinite(startTimeout) && startTimeout > 0)) throw new TypeError("startTimeout must be milliseconds");
   if (typeof ownProcess !== "boolean") throw new TypeError("ownProcess must be true or false");
   failsOnWarnings(); // refuses an invalid value
-  const cluster = new Cluster(await embed(toSpec(spec), startTimeout, options.startTimeout ?? 0, ownProcess));
-  spec.faults?.forEach((_, index) => watcherOf().rules.add({ cluster, id: index + 1, isOfTest: watcherOf().isInTest }));
-  return cluster;
+  return Cluster.watched(await embed(toSpec(spec), startTimeout, options.startTimeout ?? 0, ownProcess), spec.faults?.length > 0);
 }
 
 async function attach(controlUrl = process.env.KLAMM_CONTROL) {
   if (!controlUrl) throw new Error("no cluster to attach to: pass its controlUrl, or put that into KLAMM_CONTROL");
   if (typeof controlUrl !== "string" && !(controlUrl instanceof URL)) throw new TypeError("the control URL must be a string");
   failsOnWarnings(); // refuses an invalid value
-  return new Cluster({ ready: await describe(`${controlUrl}`) });
+  return Cluster.watched({ ready: await describe(`${controlUrl}`) }, false);
 }
 
 class Cluster {
@@ -51,7 +48,12 @@ class Cluster {
     this.#url = control;
     this.#isAttached = !stop;
     this.#end = stop ?? (() => this.#supervisor.endWaits());
-    watcherOf().started(this, this.#supervisor);
+  }
+
+  static async watched(host, hasRules) {
+    const cluster = new Cluster(host);
+    await watcherOf().started(cluster, cluster.#supervisor, { isAttached: cluster.#isAttached, hasRules });
+    return cluster;
   }
 
   get controlUrl() {
@@ -64,23 +66,14 @@ class Cluster {
     body.timeout ??= LONG_TIMEOUTS[name];
     if (name === "produce" || name === "records") body.types ??= typesOf({ ...args });
     if (name === "restore") this.#idOf(args?.id);
-    if (name === "reset" || name === "restore") await watcherOf().resetting(this);
-    const send = (signal, timeout) => post(url, name, timeout ? { ...body, ...toArguments({ timeout }) } : body, signal);
+    if (name === "reset" || name === "restore") await watcherOf().resetting();
+    const scope = watcherOf().scopeId(this);
+    const send = async (signal, timeout) => post(url, name, { ...body, ...(timeout && toArguments({ timeout })), scope: await scope }, signal);
     if (name === "records") warnOfUndefined(args.where, "where");
-    const call = { name, args: body };
-    const trackFailure = () => watcherOf().failures.track(this, call, watcherOf().newestTest);
-    const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send()).catch((error) => {
-      if (error?.status === 408) trackFailure(); // a control that has timed out may have had its effect
-      this.#rethrow(error);
-    });
-    watcherOf().failures.succeeded(this, call);
-    trackFailure();
-    watcherOf().absence.track(this, call, result);
+    const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send()).catch(this.#rethrow);
     if (name === "node" && result.bootstrap_servers) this.#followRelocation(result);
     for (const text of warnings) warn(`klamm: ${text}`);
-    if (name === "fault") watcherOf().rules.add({ cluster: this, id: result.id, isOfTest: watcherOf().isInTest, isByName: true });
-    if (name === "wait" || name === "clear") for (const { id } of result.rules ?? [result]) watcherOf().rules.inspected(this, id);
-    if (name === "report" && !args?.[IS_INTERNAL]) for (const { id } of result.faults) watcherOf().rules.inspected(this, id);
+    if (name === "fault") watcherOf().addedRule(this);
     const converted = camelCase(result);
     if (name === "snapshot") OWNERS.set(converted, this.clusterId);
     return converted;
@@ -110,7 +103,7 @@ class Cluster {
   };
 
   run(application, options) {
-    return this.#supervisor.run(application, options, watcherOf().isInTest);
+    return this.#supervisor.run(application, options, watcherOf().currentTest ?? watcherOf().isInTest);
   }
 
   async reset(options) {
@@ -190,8 +183,7 @@ class Cluster {
   }
 
   async fault(action, keys) {
-    const { id } = await this.control("fault", { do: action, ...optionsOf(keys) });
-    Object.assign(watcherOf().rules.find(this, id) ?? {}, { isByName: false });
+    const { id } = await this.control("fault", { do: action, ...optionsOf(keys), hasHandle: true });
     const clear = async () => (await this.clear(id)).hits;
     const handle = { id, clear, hits: async () => (await this.wait({ fault: id, hits: 0 })).hits, [DISPOSE]: clear };
     OWNERS.set(handle, this.clusterId);
@@ -268,7 +260,7 @@ class Cluster {
   }
 
   async #stop() {
-    const failures = await watcherOf().stopping(this, this.#supervisor, this.#isAttached);
+    const failures = await watcherOf().stopping(this, this.#isAttached);
     this.#isStopped = true;
     await this.#end();
     if (failures.length > 0) throw new Error(failures.join("\n"));

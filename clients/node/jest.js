@@ -27,7 +27,8 @@ module.exports = class KlammEnvironment extends TestEnvironment {
     if (name === "test_start") {
       this.#passed.delete(test); // it may be a retry
       const outcome = () => (test.errors.length > 0 ? "failed" : this.#passed.has(test) ? "passed" : undefined);
-      this.#running.set(test, watcherOf(this.global).begin(outcome, "", suiteOf(test)));
+      this.#running.set(test, watcherOf(this.global).begin(outcome));
+      await this.#running.get(test).begun;
     }
     if (name === "test_fn_success") this.#passed.add(test);
     if (!["test_done", "test_skip", "test_todo"].includes(name)) return;
@@ -45,7 +46,3 @@ module.exports = class KlammEnvironment extends TestEnvironment {
     await super.teardown();
   }
 };
-
-function suiteOf({ parent }) {
-  return parent ? `${suiteOf(parent)}${parent.name} > ` : "";
-}

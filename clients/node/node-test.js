@@ -10,10 +10,11 @@ const running = new WeakMap();
 
 prepare();
 
-beforeEach((t) => {
+beforeEach(async (t) => {
   running.set(t, watcherOf().begin(() => (t.error ? "failed" : t.passed ? "passed" : undefined), t.fullName));
   // Some releases of Node omit afterEach after t.skip().
   t.after(() => running.has(t) && watcherOf().end(running.get(t), "skipped"));
+  await running.get(t).begun;
 });
 
 afterEach(async (t) => {

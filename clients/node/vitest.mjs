@@ -9,20 +9,19 @@ prepare();
 
 // Vitest's workers end without an exit event. By default, this hook runs after those of the test file.
 afterAll(() => {
-  watcherOf().rules.warnOfUnchecked();
+  watcherOf().warnOfUnchecked();
   for (const text of takeWarnings()) throw new Error(text);
 });
 
-const suiteOf = ({ suite }) => (suite ? `${suiteOf(suite)}${suite.name} > ` : "");
-
-beforeEach(({ task, onTestFinished }) => {
+beforeEach(async ({ task, onTestFinished }) => {
   const outcome = () => ({ pass: "passed", fail: "failed" })[task.result?.state];
   // A test with `repeats` begins with the outcome of its previous run, which does not mean that this run is over.
   const previous = outcome();
-  const test = watcherOf().begin(() => (outcome() === previous ? undefined : outcome()), "", suiteOf(task));
+  const test = watcherOf().begin(() => (outcome() === previous ? undefined : outcome()));
   onTestFinished(async () => {
     const { error, report } = await watcherOf().end(test, outcome() ?? "skipped");
     if (report) console.error(report);
     if (error) throw error;
   });
+  await test.begun;
 });

@@ -374,6 +374,8 @@ class ControlCall:
         self.silence = "the nodes did not respond"
         """The reason for a timeout if nothing is `missing`."""
         self.findings: list[Finding] = []
+        self.stands_for_timeout = False
+        """Whether the call only reports that a wait in the test's own process has timed out."""
         self.hard_limit: asyncio.Timeout | None = None
         """Cancels the call if a step runs far beyond the deadline. `dispatch.py` sets it."""
         self._retry_depth = 0

@@ -516,7 +516,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topic_data.absence", "topic", listing="never", flags=("forgets", "has_matched"))
+    @control("topic_data.absence", "topic", listing="never", flags=("has_matched",))
     def recheck(self, topic: str | None = None, *, timeout: Duration | None = None) -> results.Rechecked:
         """Repeat the checks for absence, and warn if one has returned too early.
 
@@ -677,7 +677,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("reporting.report", listing="never")
+    @control("reporting.report", listing="never", flags=("hides_hits",))
     def report(self, since: Instant | None = None, *, timeout: Duration | None = None) -> results.Report:
         """Explain a failed test: likely causes, a timeline, the topics and groups, and the requests with errors.
 

@@ -88,12 +88,12 @@ async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[
         if is_listed_after or control.listing in ("before", "if it fails"):
             add_control(call, control, given, error, began_ms)
         if error.status == TIMED_OUT and control.awaits and call.timeout_s:
-            from klamm.control.reporting.overview import remember_failure
-
-            await remember_failure(cluster, began_ms)
+            await _remember_failure(cluster, began_ms)
         raise
     if is_listed_after:
         add_control(call, control, given)
+    if call.stands_for_timeout:
+        await _remember_failure(cluster, began_ms)
     return Warned(result, list(dict.fromkeys(call.findings))) if call.findings else result
 
 
@@ -130,6 +130,12 @@ async def _perform(call: ControlCall, control: Declaration, function: Callable[[
             cluster.singleton(Timeline).ended.clear()
             begin_again(cluster)
         return result
+
+
+async def _remember_failure(cluster: ControlledCluster, began_ms: int) -> None:
+    from klamm.control.reporting.overview import remember_failure
+
+    await remember_failure(cluster, began_ms)
 
 
 async def _within_deadline(call: ControlCall, name: str, work: Awaitable[Any], *, is_wait: bool = False) -> Any:

@@ -18,8 +18,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Hashable, Mapping, Sequence
 
     from klamm.client.groups import Group
+    from klamm.control.deliveries import DeliveryTable
     from klamm.control.results import Member
-    from klamm.control.tracking.deliveries import DeliveryTable
     from klamm.faults.rules import Rule
     from klamm.http.message import Request, Response
     from klamm.kproto.request import TopicPartition

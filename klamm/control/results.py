@@ -431,3 +431,10 @@ class EndedScope(TypedDict):
 
     findings: list[ScopeFinding]
     report: str
+
+
+class Shutdown(TypedDict):
+    """Whether a command has failed. If not, `reason` says why it may have, or is empty."""
+
+    has_failed: bool
+    reason: str

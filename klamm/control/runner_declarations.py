@@ -34,11 +34,25 @@ def report_scope(*, timeout: Duration | None = None) -> results.Report:
     """Return the report for the scope of this call."""
 
 
+def judge_shutdown(
+    *,
+    status: int | None = None,
+    stop_status: int | None = None,
+    before: str | None = None,
+    after: str | None = None,
+    left_group: str | None = None,
+    option: str = "stop_status",
+    timeout: Duration | None = None,
+) -> results.Shutdown:
+    """Judge a command that has ended. `judge_command` in `shutdowns.py` explains the arguments."""
+
+
 RUNNER_CONTROLS: Final = {
     each.name: each
     for each in (
         Declaration(begin_scope, "scope_controls", listing="never"),
         Declaration(end_scope, "scope_controls", listing="never", is_cancellable=False),
         Declaration(report_scope, "scope_controls", listing="never"),
+        Declaration(judge_shutdown, "shutdowns", listing="never"),
     )
 }

@@ -11,8 +11,10 @@ from collections.abc import Collection
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from klamm.control.disruptions import recovery
+from klamm.control.disruptions.recovery import recover_scope
 from klamm.control.errors import BAD_ARGUMENT, ControlError
+from klamm.findings import Kind
+from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
 
 if TYPE_CHECKING:
@@ -60,7 +62,7 @@ async def end_scope(call: ControlCall, *, outcome: Outcome, keep_rules: bool, ke
         outcome = "failed"
         await _keep_report(call)
         await judge_rules(call, keep_rules=False)
-    await recovery.undo_failures(call, starts_nodes=outcome != "passed")
+    await undo_failures(call, starts_nodes=outcome != "passed")
     if not keep_open:
         await close_scope(call, has_passed=outcome == "passed")
     findings, call.findings = dict.fromkeys(call.findings), []
@@ -90,6 +92,19 @@ async def judge_rules(call: ControlCall, *, keep_rules: bool, postponed: Collect
         from klamm.control.disruptions.rule_checks import settle_rules
 
         await settle_rules(call, removes_all=not keep_rules, postponed=postponed)
+
+
+async def undo_failures(call: ControlCall, *, starts_nodes: bool = False) -> None:
+    """Undo the failures of the call's scope. `starts_nodes` also ends its outage, and starts its stopped nodes."""
+    try:
+        await recover_scope(call)
+        if starts_nodes:
+            from klamm.control.disruptions.nodes import start_nodes_of_scope
+
+            await start_nodes_of_scope(call)
+    except (TimeoutError, ControlError, KafkaError) as error:
+        reason = str(error) or (call.missing.reason if call.missing else call.silence)
+        call.add_finding(Kind.NOT_RECOVERED, f"cannot undo a failure that the test has caused: {reason}")
 
 
 async def close_scope(call: ControlCall, *, has_passed: bool) -> None:

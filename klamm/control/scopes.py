@@ -5,13 +5,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.tracking.ledger import AbsenceCheck
+    from collections.abc import Mapping
+
     from klamm.findings import Finding
     from klamm.kproto.request import TopicPartition
 
@@ -22,6 +23,28 @@ Outcome: TypeAlias = Literal["passed", "failed", "skipped"]
 _OPEN_MAX: Final = 10_000
 _ENDED_MAX: Final = 1000
 """How many ended scopes are kept, because a test's threads and cleanup functions can still call through them."""
+
+
+class AbsenceCheck(NamedTuple):
+    """A check that has passed because a topic had no more than `most` records, or none that match `where`.
+
+    It has read the topic up to `positions`, has `found` that many records, and has returned at `time_ms`. `topic_id` is
+    empty if the topic did not exist. `control` names it in the finding.
+    """
+
+    control: str
+    topic: str
+    partition: int | None
+    where: Mapping[str, Any] | None
+    most: int
+    found: int
+    topic_id: bytes
+    positions: Mapping[TopicPartition, int]
+    has_predicate: bool = False
+    """Whether the test has applied its own predicate to `found` records, so that any further one may match."""
+    time_ms: int = 0
+    replaced: AbsenceCheck | None = None
+    """The previous check of a predicate on this topic, which counts again if this predicate finds a record."""
 
 
 class Scope:

@@ -7,11 +7,11 @@ from collections import Counter, defaultdict, deque
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.libraries import library_of
+from klamm.control.deliveries import TABLE_APIS
 from klamm.control.engine_interface import PartitionReader, ReportRow, RuleMisses
 from klamm.control.rollback.commit_fence import rejection_of
 from klamm.control.rollback.transaction_fence import TRANSACTION_APIS, TransactionFence
 from klamm.control.tracking.consumers import NOTED_APIS, ConsumerNotes
-from klamm.control.tracking.deliveries import TABLE_APIS
 from klamm.control.tracking.failure_rows import failure_row, rejection_row
 from klamm.control.tracking.member_tracker import MEMBER_APIS, MEMBERSHIP_APIS, MemberConnections, MemberKey
 from klamm.engine.proxy_log import ProxyLog

@@ -9,9 +9,9 @@
 plugin provides the fixtures `klamm_cluster`, `klamm_module_cluster` and `klamm_session_cluster`, and the marker
 `klamm`.
 
-To read the code, begin with `cluster.py`. `cluster_thread.py` runs the nodes on a thread of the test process, and
-`cluster_process.py` runs that thread in a child process instead. The pytest plugin and `--klamm-explore` reach all
-clusters through `hook`, below.
+To read the code, begin with `cluster.py`, and follow a control through `calls.py`. `cluster_thread.py` runs the nodes
+on a thread of the test process, and `cluster_process.py` runs that thread in a child process instead. The pytest plugin
+and `--klamm-explore` reach all clusters through `hook`, below.
 
 Nodes that share an event loop get a clock that ignores the loop's stalls (`runtime/running_clock.py`), so that a busy
 test does not make them fence each other.

@@ -26,7 +26,7 @@ from klamm.testing.threads import is_in_event_loop
 
 if TYPE_CHECKING:
     from klamm.control.dispatch import Implementation
-    from klamm.testing.cluster import Cluster
+    from klamm.testing import Cluster
 
 
 class Snapshot(dict[str, int]):

@@ -13,7 +13,7 @@ from klamm.testing.threads import in_background
 
 if TYPE_CHECKING:
     from klamm.control.results import RuleState
-    from klamm.testing.cluster import Cluster
+    from klamm.testing import Cluster
 
 
 class Fault:

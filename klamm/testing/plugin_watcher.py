@@ -56,7 +56,7 @@ class _Scope(dict["Cluster", int]):
     def undo_failures(self) -> list[Finding]:
         findings = []
         for cluster in list(self):
-            from klamm.control.disruptions.recovery import undo_failures
+            from klamm.control.scope_controls import undo_failures
 
             findings += self.run(cluster, undo_failures)
         return findings

@@ -6,8 +6,8 @@ import pytest
 from kafka import KafkaConsumer, TopicPartition
 
 from compat.harness.waiting import wait_until
+from klamm.control.deliveries import Delivery, Reads
 from klamm.control.tracking.consumers import reads_of
-from klamm.control.tracking.deliveries import Delivery, Reads
 from klamm.control.waiting.lag_doubts import IdleGroup, judge_idle_group
 from klamm.findings import Kind
 from klamm.server.network import request_log

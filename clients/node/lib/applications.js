@@ -13,6 +13,8 @@ const DISPOSE = Symbol.asyncDispose ?? Symbol.for("nodejs.asyncDispose");
 const ADDRESS_VARIABLES = ["KAFKA_BOOTSTRAP_SERVERS", "SPRING_KAFKA_BOOTSTRAP_SERVERS", "KLAMM_BOOTSTRAP_SERVER"];
 const REGISTRY_VARIABLES = ["SCHEMA_REGISTRY_URL", "SPRING_KAFKA_PROPERTIES_SCHEMA_REGISTRY_URL"];
 const NAME_MAX = 100;
+/** How many characters of a command's output before and after the stop the cluster gets. */
+const JUDGED_MAX = 1 << 20;
 /** How long an application that may be crashing gets to end by itself, so that its own error fails the test. */
 const CLEANUP_MS = 2000;
 /** How long a consumer gets from its last commit to its departure. A command gets more, because SIGTERM can erase its error. */
@@ -47,9 +49,10 @@ class Supervisor {
     this.#cluster = cluster;
   }
 
-  async run(what, options, isOfTest) {
+  /** `owner` is the test, or true if it may be any of the running tests, or false outside tests. */
+  async run(what, options, owner) {
     const { name, launch } = typeof what === "function" ? ofFunction(what, options) : ofCommand(what, options, this.#cluster, this);
-    const application = new Application(this, `the application${name && ` ${name}`}`, launch, isOfTest);
+    const application = new Application(this, `the application${name && ` ${name}`}`, launch, owner);
     await application.restart();
     return application;
   }
@@ -72,6 +75,14 @@ class Supervisor {
     } catch {
       return fallback;
     }
+  }
+
+  /** Asks the cluster whether a command has failed. The options are those of the `judge_shutdown` control. */
+  async judgeShutdown({ before, after, ...options }) {
+    const last = (text) => wellFormed(text.slice(-JUDGED_MAX)) || undefined;
+    const args = { ...options, before: last(before), after: last(after), option: "stopStatus" };
+    const unknown = { reason: options.status === undefined ? "" : "the cluster could not judge its shutdown" };
+    return this.#cluster.control("judge_shutdown", args).catch(() => unknown);
   }
 
   /** Notes that the test has stopped an application, which explains the departures of consumers until now. */
@@ -151,9 +162,9 @@ class Supervisor {
     return outputs.length === 0 ? error : new ControlError([error.message, ...outputs].join("\n"), 408, error.saw);
   }
 
-  /** Stops the applications that tests have started. Returns the texts of their failures that nothing has reported. */
-  endTest() {
-    return this.#stop((application) => application.isOfTest);
+  /** Stops the applications of a test. Returns the texts of their failures that nothing has reported. */
+  endTest(test, isLast) {
+    return this.#stop(({ owner }) => owner === test || (isLast && owner));
   }
 
   /** Ends the running waits, because those on an attached cluster would keep the process alive. */
@@ -190,8 +201,8 @@ class Application {
   #isRunning = false;
   #restarting = Promise.resolve();
 
-  constructor(supervisor, name, newLaunch, isOfTest) {
-    Object.assign(this, { name, isOfTest });
+  constructor(supervisor, name, newLaunch, owner) {
+    Object.assign(this, { name, owner });
     this.#supervisor = supervisor;
     this.#newLaunch = newLaunch;
   }
@@ -346,7 +357,7 @@ function ofCommand(command, options, cluster, supervisor) {
     for (const name of ADDRESS_VARIABLES) env[name] = servers;
     for (const name of registry ? REGISTRY_VARIABLES : []) env[name] = registry.split(",")[0];
     for (const [name, value] of variables) env[name] = value === undefined ? value : filled(value, servers);
-    return CommandLaunch.start(texts.map((text) => filled(text, servers)), { env, cwd, stopStatus }, (output) => supervisor.redact(output));
+    return CommandLaunch.start(texts.map((text) => filled(text, servers)), { env, cwd, stopStatus }, supervisor);
   };
   const words = texts.map((text) => filled(text, cluster.bootstrapServers));
   const whole = [path.basename(words[0]), ...withoutSecrets(words.slice(1))].join(" ");

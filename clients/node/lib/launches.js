@@ -8,7 +8,6 @@ const { spawn, spawnSync } = require("node:child_process");
 const { once } = require("node:events");
 const { constants } = require("node:os");
 const { inspect, types } = require("node:util");
-const { doubtAboutOutput, doubtAboutStop, hasFailed } = require("./shutdowns.js");
 const { resolvesWithin } = require("./time.js");
 const { warn } = require("./warnings.js");
 
@@ -65,7 +64,7 @@ class CommandLaunch {
   /** The number of characters that the command has printed. */
   printed = 0;
   #child;
-  #redact;
+  #supervisor;
   #stopStatus;
   #output = "";
   /** The number of characters printed since `interrupt`. */
@@ -73,18 +72,18 @@ class CommandLaunch {
   #isKilled = false;
   #isOver = false;
 
-  static async start([program, ...words], { stopStatus, ...options }, redact) {
+  static async start([program, ...words], { stopStatus, ...options }, supervisor) {
     if (IS_WINDOWS && stopStatus !== undefined) warn("klamm: stopStatus is not checked on Windows, where stop kills the command");
     // On POSIX, `detached` gives the command its own process group.
     const child = spawn(program, words, { ...options, stdio: ["ignore", "pipe", "pipe"], detached: !IS_WINDOWS, windowsHide: true });
-    if (child.pid) return new CommandLaunch(child, redact, stopStatus);
+    if (child.pid) return new CommandLaunch(child, supervisor, stopStatus);
     const [error] = await once(child, "error");
     const place = options.cwd === undefined ? "" : ` in ${options.cwd}`;
     throw new ApplicationError(`cannot run ${program}${place}: ${error.message}`);
   }
 
-  constructor(child, redact, stopStatus) {
-    this.#redact = redact;
+  constructor(child, supervisor, stopStatus) {
+    this.#supervisor = supervisor;
     this.#stopStatus = stopStatus;
     this.#child = child;
     this.pid = child.pid;
@@ -111,7 +110,7 @@ class CommandLaunch {
 
   async lastLines() {
     const end = this.outputEnd;
-    return (end && (await this.#redact(end))).split("\n").slice(-SHOWN_LINES).join("\n");
+    return (end && (await this.#supervisor.redact(end))).split("\n").slice(-SHOWN_LINES).join("\n");
   }
 
   get outputEnd() {
@@ -143,14 +142,10 @@ class CommandLaunch {
     watchdog?.kill("SIGKILL");
     await resolvesWithin(closed, OUTPUT_MS);
     const stoppedAt = Math.max(this.#output.length - this.#sinceStop, 0);
-    const after = this.#output.slice(stoppedAt);
-    let isFailed = status !== 0 && !wasKilled;
-    let doubt = doubtAboutOutput(this.#output, this.leftGroup);
-    if (wasStopping && !wasKilled) {
-      const shellStatus = status ?? 128 + constants.signals[signal];
-      isFailed = hasFailed(shellStatus, this.#stopStatus, this.#output, after);
-      doubt ||= doubtAboutStop(shellStatus, this.#stopStatus, after);
-    }
+    const answer = wasStopping && !wasKilled ? (status ?? 128 + constants.signals[signal]) : undefined;
+    const facts = { status: answer, stopStatus: this.#stopStatus, leftGroup: this.leftGroup, before: this.#output.slice(0, stoppedAt), after: this.#output.slice(stoppedAt) };
+    const hasCrashed = status !== 0 && !wasKilled && !wasStopping;
+    const { hasFailed: isFailed, reason: doubt } = hasCrashed ? { hasFailed: true } : await this.#supervisor.judgeShutdown(facts);
     if (!isFailed && !doubt) return { result: status };
     const lines = await this.lastLines();
     const expectation = this.#stopStatus === undefined ? "" : ` (its stopStatus is ${this.#stopStatus})`;
@@ -159,7 +154,7 @@ class CommandLaunch {
     this.exitSummary = `the command has exited with ${how}${lines ? "" : ", and has printed nothing"}`;
     const text = lines ? `${this.exitSummary}. Its last output:\n${lines}` : this.exitSummary;
     if (isFailed) return { result: status, error: new ApplicationError(text) };
-    return { result: status, doubt: `${await this.#redact(doubt)}\n${text}` };
+    return { result: status, doubt: `${doubt}\n${text}` };
   }
 
   /** Signals the process group, and returns whether it has a process. Windows has no signals, and can only kill. */

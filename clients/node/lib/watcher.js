@@ -1,62 +1,96 @@
-// What the three test runners share: a failed test's reports, and the end of a test's rules and applications.
+// What the three test runners share: the scopes of the running tests, their applications, and their reports.
 // @ts-nocheck: this file is older than the type check.
 "use strict";
 
-const { AbsenceChecks } = require("./absence.js");
-const { Failures } = require("./failures.js");
-const { IS_INTERNAL, RuleChecks } = require("./rule-checks.js");
-const { now } = require("./time.js");
-const { takeWarnings, warn } = require("./warnings.js");
+const { Scope } = require("./scopes.js");
+const { failExit, takeWarnings, warn } = require("./warnings.js");
 
 const KEY = Symbol.for("klamm.watcher");
 
 class Watcher {
-  /** The running clusters, each with the supervisor of its applications. */
+  /**
+   * The running clusters. Each has the `supervisor` of its applications, and the scope `run` for calls outside tests.
+   * `overlap` has the calls that may belong to any of several running tests, until the last one ends.
+   */
   #clusters = new Map();
   #tests = new Set();
-  rules = new RuleChecks();
-  failures = new Failures();
-  absence = new AbsenceChecks();
+  #warnsAtExit = false;
 
   get isInTest() {
     return this.#tests.size > 0;
   }
 
-  /** The test that has begun last, of those that are running. */
-  get newestTest() {
-    return [...this.#tests].at(-1);
+  /** The test that a call belongs to, unless there is none or it may be any of several. */
+  get currentTest() {
+    return [...this.#tests].findLast((test) => this.#isInnermost(test));
   }
 
-  started(cluster, supervisor) {
-    this.#clusters.set(cluster, supervisor);
+  /** Resolves when the cluster knows the running tests. */
+  async started(cluster, supervisor, { isAttached, hasRules }) {
+    const run = new Scope(cluster.controlUrl, undefined, "run", !isAttached);
+    this.#clusters.set(cluster, { supervisor, run });
+    await run.id;
+    for (const test of [...this.#tests]) await this.#beginScope(test, cluster, !isAttached);
+    if (hasRules) this.addedRule(cluster);
+  }
+
+  #beginScope(test, cluster, fromStartup) {
+    const parentTest = [...this.#tests].findLast((other) => test.name.startsWith(`${other.name} > `));
+    const parent = parentTest?.scopes.get(cluster) ?? this.#clusters.get(cluster).run;
+    // Several objects can be attached to one cluster. Their calls must not look like those of separate tests.
+    const isFurther = [...test.scopes.values()].some((scope) => scope.url === cluster.controlUrl);
+    test.scopes.set(cluster, new Scope(cluster.controlUrl, parent, isFurther ? "run" : "test", fromStartup));
+    return test.scopes.get(cluster).id;
+  }
+
+  /** Resolves to the id of the scope that a call belongs to. */
+  scopeId(cluster) {
+    const known = this.#clusters.get(cluster);
+    if (!this.isInTest) return known?.run.id;
+    if (this.currentTest || !known) return this.currentTest?.scopes.get(cluster)?.id;
+    return (known.overlap ??= new Scope(cluster.controlUrl, known.run, "run")).id;
+  }
+
+  addedRule(cluster) {
+    const known = this.#clusters.get(cluster);
+    if (!known) return;
+    known.run.cluster.hasRules = true;
+    known.needsStop ||= !this.isInTest;
+    if (!this.#warnsAtExit) for (const listener of [() => this.warnOfUnchecked(), failExit]) process.once("exit", listener);
+    this.#warnsAtExit = true;
+  }
+
+  /** Only `stop()` checks the rules that were added outside a test, such as those of a global setup. */
+  warnOfUnchecked() {
+    for (const [{ bootstrapServers }, { needsStop }] of this.#clusters) {
+      if (needsStop) warn(`klamm: the fault rules of the cluster ${bootstrapServers} have not been checked: call its stop() after the tests`);
+    }
   }
 
   /**
    * Ends the tests that are in their after-each hooks, because a reset would empty their reports. Their applications
    * would also write to the fresh cluster.
    */
-  async resetting(cluster) {
-    await this.rules.adopt((rule) => rule.cluster === cluster); // the report that lists added rules begins at the last reset
+  async resetting() {
     for (const test of [...this.#tests]) {
       if (test.outcome()) await this.#settle(test, test.outcome(), this.#tests.size === 1);
     }
-    if (this.isInTest) this.failures.warnOfReset(cluster, this.newestTest);
   }
 
   /** A running test can still fail, so it keeps the report. Returns the failures that no such test takes. */
-  async stopping(cluster, supervisor, isAttached) {
-    const tests = [...this.#tests];
-    this.#clusters.delete(cluster);
+  async stopping(cluster, isAttached) {
+    const [tests, { supervisor, run }] = [[...this.#tests], this.#clusters.get(cluster)];
     const passed = tests.filter((test) => test.outcome() === "passed" && test.failures.length === 0);
-    for (const test of tests) if (!passed.includes(test)) await this.#addReport(test, cluster, supervisor);
-    const failures = await this.rules.close(cluster);
-    await this.failures.undo((failure) => failure.cluster === cluster && !failure.outlastsPassedTest);
-    this.failures.stopped(cluster, isAttached);
+    for (const test of tests) if (!passed.includes(test)) await this.#addReport(test, cluster);
+    const failures = shown(await run.end("passed", { keep_open: true }));
     failures.push(...(await supervisor.close()));
-    await this.absence.end(cluster, failures.length === 0 && !tests.some((test) => test.outcome() === "failed"));
+    const ended = await run.end("passed");
+    if (failures.length === 0 && !tests.some((test) => test.outcome() === "failed")) failures.push(...shown(ended));
     if (!this.isInTest) failures.push(...takeWarnings());
     // Only a later hook can still fail a test that has passed, so a timeout of 0 gives it the cheap report.
-    for (const test of passed) await this.#addReport(test, cluster, supervisor, failures.length > 0 ? undefined : 0);
+    for (const test of passed) await this.#addReport(test, cluster, failures.length > 0 ? undefined : 0);
+    this.#clusters.delete(cluster);
+    run.cluster.isGone = !isAttached; // a test that fails can still end the outage of an attached cluster
     if (tests.length !== 1 || !this.#tests.has(tests[0])) return failures;
     tests[0].failures.push(...failures);
     return [];
@@ -64,20 +98,21 @@ class Watcher {
 
   /**
    * `outcome` returns "passed" or "failed" once the test's own function is over, and undefined until then. A subtest's
-   * `name` has the form "parent > child", and `suite` the form "outer > inner > ".
+   * `name` has the form "parent > child". The test must not run before `begun` has resolved.
    */
-  begin(outcome, name = "", suite = /^.* > /s.exec(name)?.[0] ?? "") {
-    const test = { since: Math.floor(now()) - 1, outcome, name, suite, reports: new Map(), failures: [] };
-    this.failures.began(test);
+  begin(outcome, name = "") {
+    const test = { outcome, name, scopes: new Map(), reports: new Map(), failures: [] };
+    test.begun = Promise.all([...this.#clusters.keys()].map((cluster) => this.#beginScope(test, cluster, false)));
     this.#tests.add(test);
     return test;
   }
 
   /** `outcome` is "passed", "failed" or "skipped". Returns the error that fails the test, and the report to show. */
   async end(test, outcome) {
-    if (!this.#tests.delete(test)) return {};
-    await this.#settle(test, outcome, this.#tests.size === 0);
-    if (!this.isInTest) this.failures.take((failure) => failure.test); // a test that has passed leaves its outage
+    if (!this.#tests.has(test) || test.isEnding) return {};
+    test.isEnding = true;
+    await this.#settle(test, outcome, [...this.#tests].every((other) => other.isEnding));
+    this.#tests.delete(test);
     const error = outcome === "passed" && test.failures.length > 0 ? new Error(test.failures.join("\n")) : undefined;
     if (!error && outcome !== "failed") return {};
     const text = [...test.reports.values()].filter(Boolean).join("\n\n");
@@ -90,56 +125,65 @@ class Watcher {
     return outcomes.filter((outcome) => outcome.status === "rejected").map((outcome) => outcome.reason);
   }
 
-  /** Checks a test's rules, stops its applications, and takes its reports. Unless `isLast`, another test may own them. */
-  async #settle(test, outcome, isLast) {
-    const addReports = async () => {
-      if (outcome === "skipped" || (outcome === "passed" && test.failures.length === 0)) return;
-      for (const [cluster, supervisor] of [...this.#clusters]) await this.#addReport(test, cluster, supervisor);
-    };
-    const supervisors = [...this.#clusters.values()];
-    await addReports(); // while the rules still hold requests
-    if (isLast) test.failures.push(...(await this.rules.checkTest(outcome !== "passed")));
-    // A skipped test cannot fail, so it leaves the crash of a shared application to a later test, or to `stop()`.
-    if (outcome !== "skipped" && (isLast || this.#isInnermost(test))) {
-      for (const supervisor of supervisors) test.failures.push(...(await supervisor.takeCrashes()));
+  /** Ends a test's scopes and applications. The last test also gets what may belong to any test. */
+  async #settle(test, given, isLast) {
+    const outcome = () => (given === "passed" && test.failures.length > 0 ? "failed" : given);
+    const scopes = [...test.scopes];
+    for (const [cluster, known] of isLast ? this.#clusters : []) {
+      if (known.overlap) scopes.push([cluster, known.overlap]);
+      known.overlap = undefined;
     }
-    await addReports(); // while the applications are still in their groups
-    const hasPassed = () => outcome === "passed" && test.failures.length === 0;
-    const isOwnOutage = (failure) => failure.test === test && failure.outlastsPassedTest && !hasPassed();
-    const endWarnings = async () => {
-      const warnings = outcome === "skipped" ? [] : takeWarnings(); // a skipped test leaves them, like a crash
-      if (hasPassed()) test.failures.push(...warnings);
-      await addReports();
-      await this.failures.undo(isOwnOutage);
+    const end = async (options) => {
+      for (const [cluster, scope] of scopes) {
+        const ended = await scope.end(outcome(), { keep_rules: true, ...options });
+        test.failures.push(...shown(ended));
+        if (ended.report) keepReport(test, cluster, ended.report);
+      }
     };
-    if (!isLast) return this.#isInnermost(test) ? endWarnings() : undefined;
-    // First, because an application may wait for a paused node.
-    await this.failures.undo((failure) => failure.test && (!failure.outlastsPassedTest || !hasPassed()));
+    const supervisors = [...this.#clusters.values()].map((known) => known.supervisor);
+    // A skipped test cannot fail, so it leaves a shared application's crash and the warnings to a later test, or to `stop()`.
+    const takesShared = given !== "skipped" && (isLast || this.#isInnermost(test));
+    for (const supervisor of takesShared ? supervisors : []) test.failures.push(...(await supervisor.takeCrashes()));
+    for (const cluster of this.#clusters.keys()) await this.#reportWaits(test, cluster);
+    await end({ keep_open: true }); // first, because an application may wait for a paused node
     for (const supervisor of supervisors) {
-      test.failures.push(...(await supervisor.endTest()));
-      if (supervisor.abandonWaits() && outcome === "passed") warn("klamm: a test has passed while a wait was still running: is an await missing?");
+      test.failures.push(...(await supervisor.endTest(test, isLast)));
+      if (isLast && supervisor.abandonWaits() && given === "passed") warn("klamm: a test has passed while a wait was still running: is an await missing?");
     }
-    for (const cluster of [...this.#clusters.keys()]) await this.absence.end(cluster, hasPassed());
-    await endWarnings();
-    await this.rules.endTest(test.failures.length === 0);
+    const before = outcome();
+    await end();
+    const warnings = takesShared ? takeWarnings() : [];
+    if (outcome() === "passed") test.failures.push(...warnings);
+    if (outcome() !== before) await end();
   }
 
   /** Returns whether all other running tests are parents of this one. */
   #isInnermost(test) {
-    return [...this.#tests].every((other) => other === test || test.name.startsWith(`${other.name} > `));
+    return [...this.#tests].every((other) => other === test || other.isEnding || test.name.startsWith(`${other.name} > `));
   }
 
-  /** Gives a test the report of a cluster, unless it has that already. Several objects can be attached to one cluster. */
-  async #addReport(test, cluster, supervisor, timeout) {
-    if (test.reports.has(cluster.controlUrl)) return;
-    // Beside a test that is not its parent, the running waits may belong to that one.
-    if (test.outcome() === "failed" && this.#isInnermost(test)) {
-      await Promise.all([...new Set([supervisor, ...this.#clusters.values()])].map((each) => each.reportWaits(cluster.controlUrl)));
-    }
-    const options = { since: test.since, timeout, [IS_INTERNAL]: true };
-    const { text } = await cluster.control("report", options).catch((error) => ({ text: error.message }));
-    test.reports.set(cluster.controlUrl, text && `cluster ${cluster.bootstrapServers}\n${text}`);
+  /** Beside a test that is not its parent, the running waits may belong to that one. */
+  async #reportWaits(test, { controlUrl }) {
+    if (test.outcome() !== "failed" || !this.#isInnermost(test) || test.reports.has(controlUrl)) return;
+    await Promise.all([...this.#clusters.values()].map(({ supervisor }) => supervisor.reportWaits(controlUrl)));
   }
+
+  async #addReport(test, cluster, timeout) {
+    if (test.reports.has(cluster.controlUrl) || !test.scopes.has(cluster)) return;
+    await this.#reportWaits(test, cluster);
+    keepReport(test, cluster, await test.scopes.get(cluster).report(timeout));
+  }
+}
+
+/** Gives a test the report of a cluster, unless it has that already. Several objects can be attached to one cluster. */
+function keepReport(test, { controlUrl, bootstrapServers }, text) {
+  if (!test.reports.has(controlUrl)) test.reports.set(controlUrl, text && `cluster ${bootstrapServers}\n${text}`);
+}
+
+/** Prints the warnings of a scope's end, and returns its failures. */
+function shown({ failures, warnings }) {
+  for (const text of warnings) warn(`klamm: ${text}`);
+  return failures;
 }
 
 /** It is global, as runners load modules several times. */

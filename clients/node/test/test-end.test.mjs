@@ -1,7 +1,6 @@
 // What happens at the end of a test: checks are repeated, an outage ends, and warnings can fail it.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import net from "node:net";
 import { after, test } from "node:test";
 import { attach, start } from "klamm";
 import { watcherOf } from "../lib/watcher.js";
@@ -34,7 +33,7 @@ for (const [name, [args, counts, goodFailure]] of Object.entries(RUNNERS)) {
     const { output } = run(args);
     assert.match(output, counts);
     assert.doesNotMatch(output, goodFailure);
-    assert.match(output, /ends the pause of node 1/);
+    assert.match(output, /ended the pause of node 1/);
   });
 }
 
@@ -72,14 +71,13 @@ test("a predicate that has matched is no check for absence", async (t) => {
   assert.equal(await warningsOf(t, () => attached.stop()), "");
 });
 
-test("a failed test leaves no check, even after a reset", async (t) => {
+test("a failed test leaves no check", async (t) => {
   await cluster.reset(slow);
   const running = watcherOf().begin(() => undefined);
   await cluster.wait({ topic: "dead", maxRecords: 0, ...slow });
-  await cluster.reset(slow);
-  const { mock } = t.mock.method(net.Socket.prototype, "write");
-  await watcherOf().end(running, "failed");
-  assert.match(mock.calls.map((call) => call.arguments[0]).join(""), /"topic":"dead","forgets":true/);
+  await writeLate(cluster, "dead");
+  assert.equal(await warningsOf(t, () => watcherOf().end(running, "failed")), "");
+  assert.deepEqual(await cluster.recheck(), { checks: 0, tooEarly: 0 });
 });
 
 test("only a test that has passed leaves its outage, even if it is a subtest", async () => {
@@ -106,7 +104,7 @@ test("a subtest's reset warns if it ends its parent's pause", async (t) => {
   const parent = watcherOf().begin(() => undefined, "parent");
   await cluster.node(1, "pause", { failover: false });
   const child = watcherOf().begin(() => undefined, "parent > child");
-  assert.match(await warningsOf(t, () => cluster.reset(slow)), /ends the pause of node 1/);
+  assert.match(await warningsOf(t, () => cluster.reset(slow)), /ended the pause of node 1/);
   assert.equal(await warningsOf(t, () => cluster.reset(slow)), "");
   for (const each of [child, parent]) await watcherOf().end(each, "passed");
 });

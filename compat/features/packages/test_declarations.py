@@ -10,10 +10,10 @@ import pytest
 
 from compat.harness.kafka_jars import ROOT
 from klamm.control.declarations import CONTROLS, FaultAction, NodeAction
+from klamm.control.runner_declarations import RUNNER_CONTROLS
 from klamm.faults.rules import KEYS
 from klamm.launch.spec import ClusterSpec
 from klamm.proxy import secrets
-from klamm.testing.applications import shutdowns
 
 JAVA = ROOT / "clients/jvm/core/src/main/java/dev/klamm"
 NODE = ROOT / "clients/node"
@@ -86,12 +86,12 @@ def node_controls():
 
 @pytest.mark.parametrize("read", [java_controls, node_controls, go_controls])
 def test_controls(read):
-    offered = read()
+    offered = {name: arguments for name, arguments in read().items() if name not in RUNNER_CONTROLS}
     assert offered.keys() == CONTROLS.keys()
     declared = {(name, each.name) for name, control in CONTROLS.items() for each in control.parameters}
     differences = declared ^ {(name, argument) for name, arguments in offered.items() for argument in arguments}
     # Every control has a timeout, and only packages pass the others.
-    undeclared = "timeout", "types", "checks_absence", "has_matched"
+    undeclared = {"timeout", "scope", "types", *(flag for control in CONTROLS.values() for flag in control.flags)}
     assert {each for each in differences if each[0] != "fault" and each[1] not in undeclared} == set()
 
 
@@ -130,13 +130,6 @@ def test_commands_hide_the_same_secrets_as_in_python():
     for path in JAVA / "Command.java", NODE / "lib/applications.js", GO / "command.go":
         source = re.sub(r'["`]\s*\+\s*["`]', "", path.read_text())
         assert long_words in source and short_words.partition("(?!")[0] in source, path
-
-
-def test_shutdowns_are_judged_as_in_python():
-    for path in JAVA / "Shutdown.java", NODE / "lib/shutdowns.js", GO / "shutdown.go":
-        source = re.sub(r'["`]\s*\+\s*["`]', "", path.read_text().replace("\\\\", "\\"))
-        for each in shutdowns._TRACE, shutdowns._UNCAUGHT, shutdowns._NO_REPORT, shutdowns._ERROR, shutdowns._STOP:
-            assert each.pattern in source, path
 
 
 def test_default_timeouts():

@@ -11,9 +11,10 @@ from klamm.control import results
 from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
 from klamm.control.declarations import NodeAction
 from klamm.control.disruptions.disturbances import disturb, undo
-from klamm.control.disruptions.recovery import Outage, StoppedNodes
+from klamm.control.disruptions.recovery import Outage
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import NodeContext, check_loaded
+from klamm.control.scopes import Scope
 from klamm.runtime.steps import Work
 
 _OTHERS_S: Final = 0.5
@@ -28,6 +29,10 @@ _ONLY_KLAMM: Final = {
 _SLOW_START: Final = "log recovery or the expiry of its old session can delay startup, so retry with a longer timeout"
 
 
+class _Stops(dict["ControlledNode", tuple["Scope", "asyncio.Future[None] | None"]]):
+    """The nodes that the `node` control has stopped or killed, each with its scope and the future of its restart."""
+
+
 async def node(call: ControlCall, *, id: int, do: NodeAction, failover: bool | None = None) -> results.NodeState:
     chosen = call.node(id)
     if failover is not None and do not in ("pause", "isolate"):
@@ -40,7 +45,7 @@ async def node(call: ControlCall, *, id: int, do: NodeAction, failover: bool | N
     match do:
         case "kill" | "stop":
             await call.cluster.end_node(chosen, is_clean=do == "stop")
-            call.cluster.singleton(StoppedNodes).add(call, chosen)
+            call.cluster.singleton(_Stops)[chosen] = call.scope, call.cluster.down.get(id)
         case "start":
             await _start_one(call, chosen)
         case "restart":
@@ -94,17 +99,32 @@ async def end_outage(call: ControlCall) -> results.ChangedNodes:
     unfinished = call.cluster.singleton(Outage).starting
     if not (stopped := [each for each in call.cluster.nodes.values() if not each.is_ready or each in unfinished]):
         raise ControlError(CONFLICT, "all nodes are already running")
-    await start_together(call, stopped)
+    await _start_together(call, stopped)
     return {"nodes": [each.serving.node_id for each in stopped]}
 
 
 async def end_outage_for_reset(call: ControlCall) -> None:
     """Start the nodes that an outage has killed. A node that the test has stopped by itself stays stopped."""
     if nodes := call.cluster.singleton(Outage).nodes_to_start(call.cluster):
-        await start_together(call, nodes)
+        await _start_together(call, nodes)
 
 
-async def start_together(call: ControlCall, nodes: Sequence[ControlledNode]) -> None:
+async def start_nodes_of_scope(call: ControlCall) -> None:
+    """End the outage of the call's scope, and start the nodes that it has stopped."""
+    cluster, outage = call.cluster, call.cluster.singleton(Outage)
+
+    def is_own(scope: Scope) -> bool:  # an inner test that has ended has left its nodes down on purpose
+        return scope is call.scope or (scope.is_open and scope.is_within(call.scope))
+
+    stops = cluster.singleton(_Stops).items()
+    nodes = [node for node, (scope, restart) in stops if is_own(scope) and restart is not None and not restart.done()]
+    if outage.lifetime is not None and is_own(outage.lifetime.scope):
+        nodes += [node for node in outage.nodes_to_start(cluster) if node not in nodes]
+    if nodes:
+        await _start_together(call, nodes)
+
+
+async def _start_together(call: ControlCall, nodes: Sequence[ControlledNode]) -> None:
     """Start nodes after an outage, and wait until they have loaded. After a timeout, they keep starting."""
     cluster, state = call.cluster, call.cluster.singleton(Outage)
     state.starting, cluster.cancel_starts = nodes, cluster.singleton(NodeStarts).cancel

@@ -9,10 +9,8 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
 from klamm.control.disruptions.certificates import Rotations, end_expiry
-from klamm.control.errors import ControlError
 from klamm.control.scopes import Lifetime, Scope
 from klamm.findings import Kind
-from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
     import asyncio
@@ -41,20 +39,6 @@ class Outage:
         if has_majority and any(node.is_ready for node in cluster.brokers) and not self.starting:
             return []
         return [node for node, restart in self._restarts.items() if restart is not None and not restart.done()]
-
-
-class StoppedNodes:
-    """The nodes that the `node` control has stopped or killed, each with its scope and the future of its restart."""
-
-    def __init__(self) -> None:
-        self._stops: dict[ControlledNode, tuple[Scope, asyncio.Future[None] | None]] = {}
-
-    def add(self, call: ControlCall, node: ControlledNode) -> None:
-        self._stops[node] = call.scope, call.cluster.down.get(node.serving.node_id)
-
-    def still_down(self, scope: Scope) -> list[ControlledNode]:
-        own = {node: restart for node, (owner, restart) in self._stops.items() if _owns(scope, owner)}
-        return [node for node, restart in own.items() if restart is not None and not restart.done()]
 
 
 async def recover(call: ControlCall) -> results.Recovered:
@@ -89,26 +73,9 @@ def is_relied_on(failure: Lifetime, resetting: Scope, test_ended_ms: int) -> boo
     return owner.kind != "run" or test_ended_ms <= failure.began_ms <= resetting.began_ms
 
 
-async def undo_failures(call: ControlCall, *, starts_nodes: bool = False) -> None:
-    """Undo the failures of the call's scope. `starts_nodes` also ends its outage, and starts its stopped nodes."""
-    cluster, outage = call.cluster, call.cluster.singleton(Outage)
-    try:
-        await _undo(call, lambda lifetime: lifetime.scope.is_within(call.scope))
-        nodes = cluster.singleton(StoppedNodes).still_down(call.scope) if starts_nodes else []
-        if starts_nodes and outage.lifetime and _owns(call.scope, outage.lifetime.scope):
-            nodes += [node for node in outage.nodes_to_start(cluster) if node not in nodes]
-        if nodes:
-            from klamm.control.disruptions.nodes import start_together
-
-            await start_together(call, nodes)
-    except (TimeoutError, ControlError, KafkaError) as error:
-        reason = str(error) or (call.missing.reason if call.missing else call.silence)
-        call.add_finding(Kind.NOT_RECOVERED, f"cannot undo a failure that the test has caused: {reason}")
-
-
-def _owns(scope: Scope, owner: Scope) -> bool:
-    """Return whether a node that `owner` has stopped is the scope's. An inner test that has ended has left it."""
-    return owner is scope or (owner.is_open and owner.is_within(scope))
+async def recover_scope(call: ControlCall) -> None:
+    """Undo the pauses, isolations and expired certificates of the call's scope."""
+    await _undo(call, lambda lifetime: lifetime.scope.is_within(call.scope))
 
 
 def _failures(cluster: ControlledCluster) -> dict[str, Lifetime]:

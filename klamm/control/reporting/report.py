@@ -40,9 +40,10 @@ _CATCH_UP_SHARE: Final = 0.3
 """The share of its time that the report may spend on catching up. It needs the rest to describe the cluster."""
 
 
-async def report(call: ControlCall, *, since: int | None) -> results.Report:
+async def report(call: ControlCall, *, since: int | None, hides_hits: bool = False) -> results.Report:
+    """Return the report. `hides_hits` says that the test does not get the state of the fault rules from it."""
     result = await report_of(call, since or 0)
-    if result["faults"]:
+    if result["faults"] and not hides_hits:
         from klamm.control.disruptions.faults import FaultLedger
 
         call.cluster.singleton(FaultLedger).note_shown(rule["id"] for rule in result["faults"])
@@ -169,11 +170,8 @@ async def _diagnose(
     ]
     first_ms, has_requests = max(since_ms, timeline.reset_ms), False
     failure = call.cluster.singleton(LastFailure)
-    if (
-        failure.overview is not None
-        and not timeline.has_moved_on
-        and failure.began_ms > (since_ms or timeline.reset_ms)
-    ):
+    is_recent = not timeline.has_moved_on and failure.began_ms > (since_ms or timeline.reset_ms)
+    if failure.overview is not None and is_recent:
         overview = failure.overview
     is_before_reset = overview.time_ms < timeline.reset_ms  # the reset has cleared the request log
     entries = [each for each in own if each.is_after(since_ms if is_before_reset else first_ms)]

@@ -29,8 +29,7 @@ if TYPE_CHECKING:
     from klamm.control import results
     from klamm.control.call import ControlCall, ControlledCluster
     from klamm.control.node_context import NodeContext
-    from klamm.control.scopes import Scope
-    from klamm.control.tracking.ledger import AbsenceCheck
+    from klamm.control.scopes import AbsenceCheck, Scope
     from klamm.kproto.request import TopicPartition
     from klamm.observations.reader import BatchRow
     from klamm.runtime.steps import Work
@@ -41,9 +40,7 @@ _LAST_STEP_S: Final = 1
 _COMPARED_MAX: Final = 1000
 
 
-async def recheck(
-    call: ControlCall, *, topic: str | None, forgets: bool = False, has_matched: bool = False
-) -> results.Rechecked:
+async def recheck(call: ControlCall, *, topic: str | None, has_matched: bool = False) -> results.Rechecked:
     """Repeat and end the test's checks.
 
     `has_matched` repeats nothing. It says that the test's last predicate has found a record, and so was no such check.

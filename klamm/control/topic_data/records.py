@@ -18,8 +18,9 @@ from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
 from klamm.control.results import Record
+from klamm.control.scopes import AbsenceCheck
 from klamm.control.topic_data.topics import existing_partitions
-from klamm.control.tracking.ledger import AbsenceCheck, add_returned, keep_check
+from klamm.control.tracking.ledger import add_returned, keep_check
 from klamm.control.waiting.counting import committed_reader, held_back
 from klamm.findings import Kind
 from klamm.kproto.errors import KafkaError

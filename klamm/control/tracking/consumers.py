@@ -5,7 +5,7 @@
 - The group of each connection. A Fetch request does not name its group, but a FindCoordinator request on the same
   connection does.
 - When each connection looked up the end of a partition. That shows whether a consumer's position may still change.
-- The table of deliveries (`deliveries.py`).
+- The table of deliveries (`control/deliveries.py`).
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from collections.abc import Hashable, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
+from klamm.control.deliveries import TABLE_APIS, DeliveryTable, Reads, merged
 from klamm.control.node_context import per_engine
-from klamm.control.tracking.deliveries import TABLE_APIS, DeliveryTable, Reads, merged
 from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
 

@@ -6,44 +6,21 @@ A check and an input belong to their scope. What has been read is known to all, 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from klamm.control.tracking.deliveries import merged
-from klamm.tuples import NamedTuple
+from klamm.control.deliveries import merged
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from klamm.control.call import ControlCall, ControlledCluster
     from klamm.control.results import Record, WrittenRecord
-    from klamm.control.scopes import Scope
+    from klamm.control.scopes import AbsenceCheck, Scope
     from klamm.kproto.request import TopicPartition
 
 _HOLDING_ACTIONS: Final = ("hold", "delay", "throttle", "run")
 _CHECKS_MAX: Final = 1000
 """A limit for a scope that never repeats its checks. The oldest check is dropped first."""
-
-
-class AbsenceCheck(NamedTuple):
-    """A check that has passed because a topic had no more than `most` records, or none that match `where`.
-
-    It has read the topic up to `positions`, has `found` that many records, and has returned at `time_ms`. `topic_id` is
-    empty if the topic did not exist. `control` names it in the finding.
-    """
-
-    control: str
-    topic: str
-    partition: int | None
-    where: Mapping[str, Any] | None
-    most: int
-    found: int
-    topic_id: bytes
-    positions: Mapping[TopicPartition, int]
-    has_predicate: bool = False
-    """Whether the test has applied its own predicate to `found` records, so that any further one may match."""
-    time_ms: int = 0
-    replaced: AbsenceCheck | None = None
-    """The previous check of a predicate on this topic, which counts again if this predicate finds a record."""
 
 
 class Ledger:

@@ -249,10 +249,7 @@ async def note(
         scope=call.scope,
     )
     timeline.entries.append(entry)
-    if topic:
-        from klamm.control.reporting.overview import remember_failure
-
-        await remember_failure(call.cluster, entry.time + 1)
+    call.stands_for_timeout = bool(topic)
     result: results.TimelineEntry = {"time": entry.time, "kind": entry.kind, "text": entry.text}
     if ending:
         result["ended"] = ending.removeprefix(ENDED_INTRO)

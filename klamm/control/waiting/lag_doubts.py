@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from klamm.control import results
     from klamm.control.call import ControlCall
-    from klamm.control.tracking.deliveries import Reads
+    from klamm.control.deliveries import Reads
     from klamm.kproto.request import TopicPartition
 
 

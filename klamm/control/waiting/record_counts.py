@@ -15,7 +15,8 @@ from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.existence import topic_names
 from klamm.control.names import are_same_dead_letters, are_siblings, is_clear_typo, misspelling_of
 from klamm.control.node_context import NodeContext
-from klamm.control.tracking.ledger import AbsenceCheck, Ledger, keep_check, take_checks
+from klamm.control.scopes import AbsenceCheck
+from klamm.control.tracking.ledger import Ledger, keep_check, take_checks
 from klamm.control.waiting.counting import committed_reader, count_records, held_back
 from klamm.control.waiting.partitions import awaited_partitions, partitions_anywhere, partitions_with_records
 from klamm.findings import Kind

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from klamm.control.errors import ApplicationError
+from klamm.control.shutdowns import judge_command
 from klamm.proxy.secrets import redact
 from klamm.system import real_time
 from klamm.system.process_tree import ProcessTree
@@ -344,16 +345,13 @@ class CommandLaunch(Launch):
     def _judge_shutdown(self, was_stopping: bool) -> None:
         output = self._output.recent
         stopped_at = max(len(output) - (self._printed - self._printed_before_stop), 0)
-        after = output[stopped_at:]
         was_killed = self._is_killed and self.result in _KILLED_STATUSES
-        doubt = shutdowns.doubt_about_output(output, self.left_group)
-        if was_stopping and not was_killed:
-            if shutdowns.has_failed(self.result, self.stop_status, output, after):
-                self.error = ApplicationError(self._exit_text(was_stopping))
-                return
-            doubt = doubt or shutdowns.doubt_about_stop(self.result, self.stop_status, after)
-        if doubt:
-            self.doubts.append(f"{redact(doubt)[:1000]}\n{self._exit_text(was_stopping)}")
+        status = self.result if was_stopping and not was_killed else None
+        finding = judge_command(status, self.stop_status, output[:stopped_at], output[stopped_at:], self.left_group)
+        if finding is not None and finding.kind.stops:
+            self.error = ApplicationError(self._exit_text(was_stopping))
+        elif finding is not None:
+            self.doubts.append(f"{finding.text}\n{self._exit_text(was_stopping)}")
 
     def _exit_text(self, was_stopping: bool) -> str:
         lines = self.last_lines()

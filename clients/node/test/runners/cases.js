@@ -53,8 +53,9 @@ module.exports = ({ test, afterEach, start, fakeTimers }) => {
 
   test("passes, and gets only the cheap report when a hook stops its cluster", async () => {
     const own = await start();
-    const control = own.control.bind(own);
-    own.control = (name, args) => (name === "report" && reportTimeouts.push(args.timeout), control(name, args));
+    const scope = globalThis[Symbol.for("klamm.watcher")].currentTest.scopes.get(own);
+    const report = scope.report.bind(scope);
+    scope.report = (timeout) => (reportTimeouts.push(timeout), report(timeout));
     cleanUp = () => own.stop();
   });
 

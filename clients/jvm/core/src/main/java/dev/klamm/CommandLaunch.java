@@ -7,6 +7,7 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.Reader;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
@@ -100,12 +101,13 @@ final class CommandLaunch extends Launch {
         processes.closeOutput();
         String all = output();
         int stoppedAt = (int) Math.max(all.length() - sinceStop.get(), 0);
-        String after = all.substring(stoppedAt);
-        boolean isFailed = status != 0 && !wasKilled;
-        String reason = Shutdown.doubtAboutOutput(all, leftGroup);
-        if (wasStopping && !wasKilled) {
-            isFailed = Shutdown.hasFailed(status, stopStatus, all, after);
-            reason = reason.isEmpty() ? Shutdown.doubtAboutStop(status, stopStatus, after) : reason;
+        boolean isFailed = status != 0 && !wasKilled && !wasStopping;
+        String reason = "";
+        if (!isFailed) {
+            Map<String, Object> verdict = supervisor.judgeShutdown(wasStopping && !wasKilled ? status : null,
+                    stopStatus, all.substring(0, stoppedAt), all.substring(stoppedAt), leftGroup);
+            isFailed = (Boolean) verdict.get("has_failed");
+            reason = Json.string(verdict, "reason");
         }
         if (!isFailed && reason.isEmpty()) {
             return null;
@@ -119,7 +121,7 @@ final class CommandLaunch extends Launch {
         if (isFailed) {
             return new ApplicationException(text);
         }
-        doubt = supervisor.redact(reason, "(omitted)") + "\n" + text;
+        doubt = reason + "\n" + text;
         return null;
     }
 

@@ -70,6 +70,8 @@ public abstract class Controls {
     /** The default timeouts in seconds of the controls that have more than 10. */
     private static final Map<String, Integer> LONG_TIMEOUTS =
             Map.of("reset", 30, "create_topic", 30, "end_outage", 120, "restore", 120);
+    /** How many characters of a command's output before and after the stop the cluster gets. */
+    private static final int JUDGED_MAX = 1 << 20;
     private static final Duration RESPONSE_GRACE = Duration.ofSeconds(30);
 
     Controls() {
@@ -101,23 +103,18 @@ public abstract class Controls {
             }
 
             @Override
-            protected void added(Fault fault) {
-                Controls.this.added(fault);
+            protected ClusterScope scope() {
+                return Controls.this.scope();
             }
 
             @Override
-            void inspected(Object ruleId) {
-                Controls.this.inspected(ruleId);
+            protected boolean excusesShownRules() {
+                return Controls.this.excusesShownRules();
             }
 
             @Override
             protected void resetting() {
                 Controls.this.resetting();
-            }
-
-            @Override
-            void applied(String name, Map<String, ?> arguments, Object result) {
-                Controls.this.applied(name, arguments, result);
             }
 
             @Override
@@ -415,6 +412,16 @@ public abstract class Controls {
         return rows("events", "unasked_since", sinceMs).stream().map(row -> Json.string(row, "group")).toList();
     }
 
+    /** Asks whether a command has failed. {@code status} is null unless it answers the request to stop. */
+    Map<String, Object> judgeShutdown(Integer status, Integer expected, String before, String after, String leftGroup) {
+        return call("judge_shutdown", "status", status, "stop_status", expected, "before", judged(before),
+                "after", judged(after), "left_group", leftGroup, "option", "stopStatus");
+    }
+
+    private static String judged(String output) {
+        return output.isEmpty() ? null : Json.wellFormed(output.substring(Math.max(output.length() - JUDGED_MAX, 0)));
+    }
+
     String redact(String output) {
         String text = Json.wellFormed(output);
         return Json.string(call("note", "text", text, "is_recorded", false), "text");
@@ -426,13 +433,7 @@ public abstract class Controls {
      */
     public Fault fault(Rule rule) {
         rule.warnOfLosses();
-        return register(send("fault", rule.keys), rule.keys);
-    }
-
-    private Fault register(Object addedRule, Map<String, ?> keys) {
-        Fault fault = new Fault(this, Json.number(addedRule, "id"), "run".equals(String.valueOf(keys.get("do"))));
-        added(fault);
-        return fault;
+        return new Fault(this, Json.number(send("fault", Json.with(rule.keys, "has_handle", true)), "id"));
     }
 
     /** Removes all fault rules, and releases what they hold. */
@@ -555,22 +556,15 @@ public abstract class Controls {
             resetting();
         }
         Object result = isWait(name, arguments) ? guarded(() -> send(name, arguments)) : send(name, arguments);
-        if (name.equals("fault")) {
-            register(result, arguments).isByName = true;
-        } else if (name.equals("wait") || name.equals("clear")) {
-            Json.objects(Json.object(result).getOrDefault("rules", List.of(result)))
-                    .forEach(state -> inspected(state.get("id")));
-        } else if (name.equals("report")) {
-            Json.objects(Json.object(result).get("faults")).forEach(state -> inspected(state.get("id")));
-        } else if (name.equals("node") && Json.object(result).containsKey("bootstrap_servers")) {
+        if (name.equals("node") && Json.object(result).containsKey("bootstrap_servers")) {
             relocated(Json.object(result));
         }
         return result;
     }
 
     /** Returns the report without marking the rules' hits as seen, because its callers omit them. */
-    Map<String, Object> reportSince(Instant since) {
-        return Json.object(send("report", Map.of("since", since.toEpochMilli())));
+    private Map<String, Object> reportSince(Instant since) {
+        return Json.object(send("report", Map.of("since", since.toEpochMilli(), "hides_hits", true)));
     }
 
     /** Returns whether a control waits for the application. With 0 hits, "wait" only reads the state of a rule. */
@@ -603,6 +597,11 @@ public abstract class Controls {
         if (all.put("timeout", withUnit(timeout(name))) != null) {
             throw new IllegalArgumentException("use within(Duration) to set the timeout of a control");
         }
+        ClusterScope scope = scope();
+        if (scope != null) {
+            all.put("scope", scope.id);
+            scope.hasRules.compareAndSet(false, name.equals("fault"));
+        }
         byte[] body = Json.write(all).getBytes(UTF_8);
         try {
             URI url = URI.create(controlUrl() + "/control/" + name);
@@ -622,13 +621,7 @@ public abstract class Controls {
             if (warnings != null) {
                 ((List<?>) Json.parse(warnings)).forEach(text -> onWarning.accept((String) text));
             }
-            applied(name, arguments, result);
             return result;
-        } catch (ControlException error) {
-            if (error.status() == HttpURLConnection.HTTP_CLIENT_TIMEOUT) {
-                applied(name, arguments, null);
-            }
-            throw error;
         } catch (IOException error) {
             throw new KlammException("klamm did not respond to the control " + name + ": " + error, error);
         }
@@ -660,16 +653,14 @@ public abstract class Controls {
         }
     }
 
-    /** Is called for each new fault rule. */
-    protected void added(Fault fault) {
+    /** Returns the scope that a call of this thread belongs to, or null for the cluster's own. */
+    protected ClusterScope scope() {
+        return null;
     }
 
-    /** Is called when a result has shown a rule's hits. The id is null if it was about no rule. */
-    void inspected(Object ruleId) {
-    }
-
-    /** Is called for a control that has had its effect. After a timeout it may have, and the result is null. */
-    void applied(String name, Map<String, ?> arguments, Object result) {
+    /** Returns whether a rule may stay unused once the test has read its hits. */
+    protected boolean excusesShownRules() {
+        return true;
     }
 
     /** Is called with the result of a relocation. */

@@ -1,23 +1,18 @@
 package dev.klamm;
 
+import dev.klamm.ClusterScope.Ending;
+import dev.klamm.ClusterScope.Outcome;
 import java.io.FileDescriptor;
 import java.io.FileOutputStream;
 import java.io.PrintStream;
 import java.net.URI;
-import java.time.Duration;
 import java.util.ArrayList;
-import java.util.Deque;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.Set;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
@@ -38,32 +33,23 @@ public class Klamm extends Controls implements AutoCloseable {
 
     /** Tells a test framework's integration what happens to the clusters of this JVM; see {@link #observe}. */
     public interface Observer {
-        /** Is called for each fault rule that is added after startup. */
-        void added(Klamm klamm, Fault fault);
+        /** Returns the scope of the running test or class that a call of this thread belongs to, if any. */
+        Optional<ClusterScope> scopeOf(Klamm klamm);
 
         void launched(Klamm klamm, Application application);
-
-        /** Is called for each {@link Failure}. */
-        default void caused(Klamm klamm, Failure failure) {
-        }
 
         /** Is called before a running cluster is closed. */
         void closing(Klamm klamm);
     }
 
-    private static final Duration RECHECK_TIMEOUT = Duration.ofSeconds(3);
     private static final List<Observer> OBSERVERS = new CopyOnWriteArrayList<>();
     private static final List<Klamm> RUNNING = new CopyOnWriteArrayList<>();
     private static final List<Consumer<Klamm>> RESET_LISTENERS = new CopyOnWriteArrayList<>();
 
     private final Supplier<Host> newHost;
     private final int startupRuleCount;
-    /** The rules that {@link #close} has to check, unless something else does so first. */
-    private final List<Fault> faults = new CopyOnWriteArrayList<>();
-    /** The failures that {@link #close} has to undo, unless something else does so first. */
-    private final Deque<Failure> causedFailures = new ConcurrentLinkedDeque<>();
-    /** The topics that have a check for absence, which {@link #endChecks} has to repeat. */
-    private final Set<String> checkedTopics = ConcurrentHashMap.newKeySet();
+    /** Has the calls outside tests. Null before the first launch. */
+    private volatile ClusterScope ownScope;
     private volatile Host host;
     /** The host's description, with the addresses of the latest relocation. */
     private volatile Map<String, Object> description;
@@ -156,11 +142,10 @@ public class Klamm extends Controls implements AutoCloseable {
         supervisor = new Supervisor(this);
         Host started = newHost.get();
         description = started.ready();
+        ownScope = new ClusterScope(URI.create(Json.string(description, "control")), !(started instanceof Attachment));
+        ownScope.hasRules.set(startupRuleCount > 0);
         host = started;
         RUNNING.add(this);
-        for (int id = 1; id <= startupRuleCount; id++) {
-            added(new Fault(this, id, true));
-        }
     }
 
     public String bootstrapServers() {
@@ -267,56 +252,15 @@ public class Klamm extends Controls implements AutoCloseable {
         }
     }
 
-    @Override
-    protected void added(Fault fault) {
-        faults.removeIf(earlier -> earlier.isChecked);
-        faults.add(fault);
-        if (fault.id() > startupRuleCount) {
-            OBSERVERS.forEach(observer -> observer.added(this, fault));
-        }
+    /** Returns the scope for the calls outside tests. Only a test framework's integration needs it. */
+    public ClusterScope ownScope() {
+        return ownScope;
     }
 
     @Override
-    void applied(String name, Map<String, ?> arguments, Object result) {
-        if (result != null) {
-            causedFailures.removeIf(failure -> failure.isOverAfter(name, arguments));
-            if (name.equals("wait") && arguments.get("max_records") != null
-                    || name.equals("records") && result.equals(List.of())
-                    || arguments.containsKey("checks_absence")) {
-                checkedTopics.add(String.valueOf(arguments.get("topic")));
-            } else if (name.equals("restore")) {
-                checkedTopics.clear(); // it repeats the checks itself, and drops them
-            }
-        }
-        Failure.of(this, name, arguments).ifPresent(this::caused);
-    }
-
-    /**
-     * Repeats the checks for absence of a test that is over. A test framework's integration calls this once the test's
-     * applications have stopped. It never throws, and gives up if the cluster does not respond.
-     *
-     * @param hasPassed false only makes the cluster forget the checks, so that a later test gets no warning for them
-     */
-    public void endChecks(boolean hasPassed) {
-        List<String> topics = List.copyOf(checkedTopics);
-        checkedTopics.removeAll(topics);
-        Consumer<String> onWarning = hasPassed ? Warnings::warn : text -> { };
-        try {
-            for (String topic : topics) {
-                // The second limit is for a process that is frozen, and so cannot time out.
-                var outcome = new CompletableFuture<>().orTimeout(2 * RECHECK_TIMEOUT.toSeconds(), TimeUnit.SECONDS);
-                Map<String, Object> arguments = Map.of("topic", topic, "forgets", !hasPassed);
-                Supervisor.interruptibly(() -> within(RECHECK_TIMEOUT).send("recheck", arguments, onWarning), outcome);
-            }
-        } catch (RuntimeException unavailable) {
-            // The cluster has stopped, or has an outage.
-        }
-    }
-
-    /** Is called for each {@link Failure}. */
-    protected void caused(Failure failure) {
-        causedFailures.push(failure);
-        OBSERVERS.forEach(observer -> observer.caused(this, failure));
+    protected ClusterScope scope() {
+        ready();
+        return OBSERVERS.stream().flatMap(observer -> observer.scopeOf(this).stream()).findFirst().orElse(ownScope);
     }
 
     @Override
@@ -330,21 +274,19 @@ public class Klamm extends Controls implements AutoCloseable {
         description = changed;
     }
 
-    /** A test that has read the hits of a rule from {@link #control} may expect none. */
-    @Override
-    void inspected(Object ruleId) {
-        faults.stream().filter(fault -> fault.isByName && Long.valueOf(fault.id()).equals(ruleId))
-                .forEach(fault -> fault.mayBeUnused = true);
-    }
-
     /** Only warns of unused startup rules, because they may be meant for tests that have not run. */
     protected final void excuseStartupRules() {
-        faults.stream().filter(fault -> fault.id() <= startupRuleCount).forEach(fault -> fault.mayBeUnused = true);
+        try {
+            for (int id = 1; id <= startupRuleCount && host != null; id++) {
+                send("wait", Json.of("fault", id, "hits", 0, "excuses", true));
+            }
+        } catch (KlammException unavailable) {
+            // The end of the scope warns of that.
+        }
     }
 
     @Override
     protected void resetting() {
-        faults.stream().filter(fault -> !fault.isChecked).forEach(Fault::findAddedRules);
         RESET_LISTENERS.forEach(listener -> listener.accept(this));
     }
 
@@ -369,14 +311,9 @@ public class Klamm extends Controls implements AutoCloseable {
         List<Throwable> failures = new ArrayList<>();
         try {
             OBSERVERS.forEach(observer -> observer.closing(this));
-            List<AssertionError> unused = closeFaults(); // first, because a rule can hold an application's request
-            for (Failure failure; (failure = causedFailures.poll()) != null;) {
-                if (!failure.outlastsPassedTest()) {
-                    failure.undo();
-                } else if (!(host instanceof Attachment)) {
-                    failure.forget();
-                }
-            }
+            // First, because a rule can hold an application's request.
+            List<AssertionError> unused = shown(ownScope.end(Outcome.PASSED, true, false));
+            unused.forEach(failure -> warnOfFailedClose(failure.getMessage()));
             for (Application application : supervisor.close()) {
                 try {
                     application.close();
@@ -385,7 +322,10 @@ public class Klamm extends Controls implements AutoCloseable {
                 }
             }
             failures.addAll(unused); // last, because a crash may be the reason
-            endChecks(failures.isEmpty());
+            Ending ending = ownScope.end(Outcome.PASSED, false, false);
+            if (failures.isEmpty()) {
+                failures.addAll(shown(ending));
+            }
             Warnings.takeOutsideTests().filter(warned -> failures.isEmpty()).ifPresent(failures::add);
         } finally {
             stopHost();
@@ -399,34 +339,24 @@ public class Klamm extends Controls implements AutoCloseable {
         }
     }
 
-    private List<AssertionError> closeFaults() {
-        List<AssertionError> failures = new ArrayList<>();
-        for (Fault fault; (fault = nextUnchecked()) != null;) { // closing a rule can reveal those that it has added
-            try {
-                fault.closeLeftOver();
-            } catch (AssertionError error) {
-                failures.add(error);
-            } catch (KlammException | IllegalStateException error) { // the test may have killed the cluster on purpose
-                warn("cannot check whether fault " + fault.id() + " has applied: " + error);
-            }
-        }
-        return failures;
-    }
-
-    private Fault nextUnchecked() {
-        return faults.stream().filter(fault -> !fault.isChecked).findFirst().orElse(null);
+    private static List<AssertionError> shown(Ending ending) {
+        ending.warnings().forEach(Warnings::warn);
+        return ending.failures();
     }
 
     /** Checks the rules of the clusters that nothing has closed. Test runners no longer show System.err by then. */
     private static void warnOfUnusedRules() {
         PrintStream output = new PrintStream(new FileOutputStream(FileDescriptor.err), true);
-        RUNNING.stream().flatMap(klamm -> klamm.closeFaults().stream()).forEach(failure -> output.println(
-                "klamm: " + failure.getMessage() + ". Close the cluster after its tests, so that this fails them."));
+        RUNNING.stream().filter(klamm -> klamm.ownScope.hasRules.get())
+                .flatMap(klamm -> shown(klamm.ownScope.end(Outcome.PASSED, true, false)).stream())
+                .forEach(failure -> output.println("klamm: " + failure.getMessage()
+                        + ". Close the cluster after its tests, so that this fails them."));
     }
 
     private synchronized void stopHost() {
         if (host != null) {
             RUNNING.remove(this);
+            ownScope.isGone.set(!(host instanceof Attachment)); // a test that fails can still end its outage
             host.stop();
             host = null;
         }

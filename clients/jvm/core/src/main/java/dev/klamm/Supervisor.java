@@ -79,6 +79,15 @@ final class Supervisor {
         }
     }
 
+    /** Returns the cluster's verdict on a command that has ended; see {@link Controls#judgeShutdown}. */
+    Map<String, Object> judgeShutdown(Integer status, Integer expected, String before, String after, String leftGroup) {
+        try {
+            return controls.judgeShutdown(status, expected, before, after, leftGroup);
+        } catch (KlammException | IllegalStateException error) {
+            return Json.of("has_failed", false, "reason", status == null ? "" : "klamm could not judge its shutdown");
+        }
+    }
+
     /** Notes that the test has stopped an application, which explains the departures of consumers until now. */
     void stopped() {
         lastStopMs = System.currentTimeMillis();

@@ -68,7 +68,7 @@ class ChecksTest {
                 entry("wait.records", (c, n) -> c.awaitRecords("orders", 1 + n)),
                 entry("wait.partition", (c, n) -> c.awaitRecords("orders", n, 1)),
                 entry("the lag of a partition", (c, n) -> c.awaitLag("billing", "orders", 1 - n, 0)),
-                entry("wait.fault wait.hits", (c, n) -> new Fault(c, rule, false).awaitHits(1 + n)),
+                entry("wait.fault wait.hits", (c, n) -> new Fault(c, rule).awaitHits(1 + n)),
                 entry("records.topic records.count", (c, n) -> c.records(orders.count(1 + n))),
                 entry("records.partition", (c, n) -> c.records(orders.count(1).partition(n))),
                 entry("records.where", (c, n) -> c.records(orders.where(Map.of("key", n == 0 ? "alice" : "bob")))),

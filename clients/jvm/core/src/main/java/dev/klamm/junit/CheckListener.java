@@ -61,15 +61,22 @@ public final class CheckListener implements TestExecutionListener {
 
     @Override
     public void executionStarted(TestIdentifier test) {
+        if (isClass(test)) {
+            RunningTests.ALL.beginClass(test.getUniqueId());
+        }
         if (test.isTest() && !test.getUniqueId().contains("/[dynamic-test:")) { // those belong to their factory
             RunningTests.ALL.begin(test.getUniqueId());
         }
     }
 
+    private static boolean isClass(TestIdentifier test) {
+        return test.getSource().filter(ClassSource.class::isInstance).isPresent();
+    }
+
     @Override
     public void executionFinished(TestIdentifier test, TestExecutionResult result) {
-        if (test.getSource().filter(ClassSource.class::isInstance).isPresent()) {
-            RunningTests.ALL.endClass();
+        if (isClass(test)) {
+            RunningTests.ALL.endClass(test.getUniqueId());
         }
         boolean hasPassed = result.getStatus() == TestExecutionResult.Status.SUCCESSFUL;
         RunningTests.ALL.find(test.getUniqueId()).ifPresent(running -> running.hasThrown = () -> !hasPassed);

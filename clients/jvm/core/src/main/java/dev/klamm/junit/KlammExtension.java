@@ -5,16 +5,15 @@ import static org.junit.platform.commons.support.AnnotationSupport.findAnnotated
 import static org.junit.platform.commons.support.HierarchyTraversalMode.TOP_DOWN;
 
 import dev.klamm.Application;
+import dev.klamm.ClusterScope;
+import dev.klamm.ClusterScope.Outcome;
 import dev.klamm.Controls;
-import dev.klamm.Failure;
-import dev.klamm.Fault;
 import dev.klamm.Klamm;
 import dev.klamm.Options;
 import dev.klamm.Warnings;
 import java.lang.reflect.AnnotatedElement;
 import java.lang.reflect.Method;
 import java.net.URI;
-import java.time.Instant;
 import java.util.Deque;
 import java.util.List;
 import java.util.Optional;
@@ -59,8 +58,8 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     /** A test or class that uses the cluster. */
     private final class Use extends Scope {
         final ExtensionContext context;
-        final Instant start = Instant.now().minusMillis(1);
-        String report;
+        ClusterScope inCluster;
+        String report = "";
 
         Use(ExtensionContext context) {
             super(context.getUniqueId());
@@ -80,21 +79,16 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
             return !isAborted() && (context.getExecutionException().isPresent() || !failures.isEmpty());
         }
 
-        @Override
-        void failed(Throwable failure) {
-            super.failed(failure);
-            takeReport();
-        }
-
-        void takeReport() {
-            if (report == null && hasFailed()) {
-                report = Reports.text(KlammExtension.this, context.getDisplayName(), start);
-            }
+        void end(boolean keepsOpen) {
+            Outcome unpassed = isAborted() ? Outcome.SKIPPED : Outcome.FAILED;
+            String text = end(inCluster, hasPassed() ? Outcome.PASSED : unpassed, keepsOpen);
+            report = report.isEmpty() ? Reports.titled(KlammExtension.this, context.getDisplayName(), text) : report;
         }
     }
 
     /** Stands for this extension in JUnit's store, which would close the extension itself. */
     private final Object identity = new Object();
+    private final boolean isAttached;
     private final Set<Method> methodsRun = ConcurrentHashMap.newKeySet();
     private final List<Use> scopes = new CopyOnWriteArrayList<>();
     /**
@@ -109,10 +103,12 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
 
     public KlammExtension(Options options) {
         super(options);
+        isAttached = false;
     }
 
     private KlammExtension(Optional<URI> controlUrl) {
         super(controlUrl);
+        isAttached = true;
     }
 
     /** Returns an extension that attaches to the cluster whose control URL is in the variable KLAMM_CONTROL. */
@@ -181,16 +177,15 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     }
 
     private synchronized void enter(Use scope) {
-        scopes.add(scope); // first, so that it gets the startup rules
-        if (scopes.size() == 1) {
-            try {
-                KeptProcess.untilTheClassEnds(scope.context);
-                launch();
-            } catch (RuntimeException error) {
-                scopes.remove(scope);
-                throw error;
-            }
+        boolean isFirst = scopes.isEmpty();
+        if (isFirst) {
+            KeptProcess.untilTheClassEnds(scope.context);
+            launch();
         }
+        ClusterScope parent = scopes.stream().filter(scope::isWithin).reduce((outer, inner) -> inner)
+                .map(outer -> outer.inCluster).orElse(ownScope());
+        scope.inCluster = parent.begin(scope.context.getTestMethod().isPresent(), isFirst && !isAttached);
+        scopes.add(scope);
         scope.warnings = Warnings.begin();
     }
 
@@ -208,7 +203,7 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     /** Returns the innermost scope of the calling thread, as tests can run in parallel, or else the newest one. */
     private Use current() {
         return scopes.stream().reduce((older, newer) ->
-                older.thread == Thread.currentThread() && newer.thread != older.thread ? older : newer).orElse(null);
+                older.isOfThisThread() && !newer.isOfThisThread() ? older : newer).orElse(null);
     }
 
     private Use scopeOf(ExtensionContext context) {
@@ -216,21 +211,15 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     }
 
     @Override
-    protected void added(Fault fault) {
-        super.added(fault);
+    protected ClusterScope scope() {
+        ClusterScope outsideTests = super.scope(); // first, because it may start the cluster
         Use scope = current();
-        if (scope != null) { // otherwise the cluster is closing, and checks the rule itself
-            scope.faults.add(fault);
-        }
+        return scope == null ? outsideTests : scope.inCluster;
     }
 
     @Override
-    protected void caused(Failure failure) {
-        super.caused(failure);
-        Use scope = current();
-        if (scope != null) {
-            scope.caused.push(failure);
-        }
+    protected boolean excusesShownRules() {
+        return false;
     }
 
     @Override
@@ -246,14 +235,9 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
     protected void resetting() {
         super.resetting();
         Use scope = current();
-        if (scope == null) {
-            return;
-        }
-        if (scope.isOver || scope.context.getExecutionException().isPresent()) {
+        if (scope != null && (scope.isOver || scope.context.getExecutionException().isPresent())) {
             settle(scope);
         }
-        scopes.stream().filter(outer -> outer != scope && scope.isWithin(outer))
-                .forEach(outer -> outer.caused.forEach(Failure::warnOfReset));
     }
 
     @Override
@@ -270,9 +254,10 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
         }
         try {
             settle(scope);
+            boolean hadPassed = scope.hasPassed();
             scope.endWarnings();
-            if (scopes.size() > 1) {
-                scope.undoCaused(); // an application or a warning may have failed the test since
+            if (hadPassed && !scope.hasPassed()) {
+                scope.end(false);
             }
         } finally {
             leave(scope);
@@ -301,24 +286,22 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
         }
     }
 
-    /** Removes a scope's rules, stops its applications, and takes the report as soon as it has failed. */
+    /** Ends a scope in the cluster, and stops its applications. */
     private void settle(Use scope) {
         synchronized (scope) {
-            scope.takeReport(); // while the rules still hold requests, and the applications are in their groups
-            scope.closeFaults();
-            scope.undoCaused(); // before the applications stop, because they may wait for a paused node
             for (Use outer : scopes) {
                 // An aborted test cannot fail, so it leaves the crash of a shared application to a later test.
                 if (scope.isWithin(outer) && !scope.isAborted()) {
                     outer.applications.forEach(application -> scope.attempt(application::throwIfCrashed));
                 }
             }
+            if (!scope.applications.isEmpty()) {
+                scope.end(true); // first, because an application may wait for a paused node
+            }
             while (!scope.applications.isEmpty()) {
                 scope.attempt(scope.applications.removeLast()::close);
             }
-            if (scopes.stream().allMatch(scope::isWithin)) { // no test runs in parallel
-                endChecks(scope.hasPassed());
-            }
+            scope.end(false);
         }
     }
 }

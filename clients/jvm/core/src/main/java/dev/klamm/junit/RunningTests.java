@@ -1,10 +1,9 @@
 package dev.klamm.junit;
 
 import dev.klamm.Application;
-import dev.klamm.Failure;
-import dev.klamm.Fault;
+import dev.klamm.ClusterScope;
+import dev.klamm.ClusterScope.Outcome;
 import dev.klamm.Klamm;
-import dev.klamm.KlammException;
 import dev.klamm.Warnings;
 import java.util.List;
 import java.util.Map;
@@ -13,15 +12,28 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 
 /**
- * Assigns to the running tests the rules and crashes of the clusters that have no {@link KlammExtension}, such as those
- * of Spring, Quarkus and {@link Klamm#start}. What is added outside a test stays with its cluster.
+ * Assigns to the running tests the calls and crashes of the clusters that have no {@link KlammExtension}, such as those
+ * of Spring, Quarkus and {@link Klamm#start}. A class's rules stay with their cluster.
  */
 final class RunningTests implements Klamm.Observer {
     static final RunningTests ALL = new RunningTests();
 
-    private final List<Scope> tests = new CopyOnWriteArrayList<>();
-    /** The failures that the running class has caused outside its tests. */
-    private final Map<Failure, Klamm> ofClass = new ConcurrentHashMap<>();
+    /** A test or a class. It begins in a cluster with its first call, because most tests use few of the clusters. */
+    private static final class Running extends Scope {
+        final Map<Klamm, ClusterScope> inClusters = new ConcurrentHashMap<>();
+
+        Running(String id) {
+            super(id);
+        }
+
+        /** It asks for no report, because only {@link ReportListener} prints one. */
+        void end(boolean keepsOpen) {
+            inClusters.values().forEach(scope -> end(scope, hasPassed() ? Outcome.PASSED : Outcome.SKIPPED, keepsOpen));
+        }
+    }
+
+    private final List<Running> tests = new CopyOnWriteArrayList<>();
+    private final List<Running> classes = new CopyOnWriteArrayList<>();
 
     static {
         Klamm.observe(ALL);
@@ -34,12 +46,12 @@ final class RunningTests implements Klamm.Observer {
     /** Begins a test on the calling thread, unless it has begun already. */
     void begin(String id) {
         if (find(id).isEmpty()) {
-            tests.add(new Scope(id));
+            tests.add(new Running(id));
         }
     }
 
     Optional<Scope> find(String id) {
-        return tests.stream().filter(test -> test.id.equals(id)).findAny();
+        return tests.stream().filter(test -> test.id.equals(id)).findAny().map(Scope.class::cast);
     }
 
     /**
@@ -48,35 +60,38 @@ final class RunningTests implements Klamm.Observer {
      * @param canFail false leaves a crash to a later wait or test, or to the cluster's close
      */
     Optional<Scope> end(String id, boolean canFail) {
-        Optional<Scope> ended = find(id);
+        Optional<Running> ended = tests.stream().filter(test -> test.id.equals(id)).findAny();
         ended.ifPresent(test -> {
-            settle(test, canFail);
-            if (tests.stream().allMatch(other -> other.thread == test.thread)) { // no test runs in parallel
-                Klamm.running().stream().filter(RunningTests::isObserved)
-                        .forEach(klamm -> klamm.endChecks(test.hasPassed()));
-            }
+            takeCrashes(test, canFail);
+            test.end(false);
+            boolean hadPassed = test.hasPassed();
             test.endWarnings();
-            test.undoCaused(); // a warning may have failed the test since
+            if (hadPassed && !test.hasPassed()) {
+                test.end(false);
+            }
             tests.remove(test);
         });
-        return ended;
+        return ended.map(Scope.class::cast);
     }
 
-    /** A later class may reset the cluster in order to end what this one has left. */
-    void endClass() {
-        ofClass.clear();
+    void beginClass(String id) {
+        classes.add(new Running(id));
+    }
+
+    void endClass(String id) {
+        classes.stream().filter(running -> running.id.equals(id)).forEach(running -> {
+            classes.remove(running);
+            running.inClusters.values().forEach(
+                    scope -> scope.end(Outcome.PASSED, false, true).warnings().forEach(Warnings::warn));
+        });
     }
 
     private void resetting(Klamm klamm) {
-        current(klamm).ifPresent(test -> {
-            if (test.hasThrown.getAsBoolean()) {
-                klamm.endChecks(false);
-            }
-            ofClass.keySet().stream().filter(failure -> ofClass.get(failure) == klamm).forEach(Failure::warnOfReset);
-        });
+        current(klamm).filter(test -> !test.hasPassed()).map(test -> test.inClusters.get(klamm))
+                .ifPresent(ClusterScope::dropChecks);
     }
 
-    private void settle(Scope test, boolean canFail) {
+    private void takeCrashes(Running test, boolean canFail) {
         if (canFail) {
             test.applications.forEach(application -> test.attempt(application::throwIfCrashed));
         }
@@ -84,23 +99,15 @@ final class RunningTests implements Klamm.Observer {
             Klamm.running().stream().filter(RunningTests::isObserved)
                     .forEach(klamm -> test.attempt(klamm::throwIfCrashed));
         }
-        for (Fault fault; (fault = test.faults.poll()) != null;) {
-            try {
-                fault.closeLeftOver();
-            } catch (AssertionError error) {
-                test.failed(error);
-            } catch (KlammException | IllegalStateException error) { // the test may have killed the cluster on purpose
-                Warnings.warn("cannot check whether fault " + fault.id() + " has applied: " + error);
-            }
-        }
-        test.undoCaused();
     }
 
-    /** Returns the latest test of the calling thread. Another thread belongs to a test only if no other one runs. */
-    private Optional<Scope> current(Klamm klamm) {
-        List<Scope> all = isObserved(klamm) ? List.copyOf(tests) : List.of();
-        return all.stream().filter(test -> all.size() == 1 || test.thread == Thread.currentThread())
-                .reduce((older, newer) -> newer);
+    private Optional<Running> current(Klamm klamm) {
+        return latest(isObserved(klamm) ? List.copyOf(tests) : List.of());
+    }
+
+    /** Returns the latest one of the calling thread. Another thread belongs to one only if no other one runs. */
+    private static Optional<Running> latest(List<Running> all) {
+        return all.stream().filter(each -> all.size() == 1 || each.isOfThisThread()).reduce((older, newer) -> newer);
     }
 
     private static boolean isObserved(Klamm klamm) {
@@ -109,16 +116,10 @@ final class RunningTests implements Klamm.Observer {
     }
 
     @Override
-    public void added(Klamm klamm, Fault fault) {
-        current(klamm).ifPresent(test -> test.faults.add(fault));
-    }
-
-    @Override
-    public void caused(Klamm klamm, Failure failure) {
-        current(klamm).ifPresent(test -> test.caused.push(failure));
-        if (tests.isEmpty() && isObserved(klamm)) {
-            ofClass.put(failure, klamm);
-        }
+    public Optional<ClusterScope> scopeOf(Klamm klamm) {
+        Optional<Running> test = current(klamm);
+        return test.or(() -> latest(isObserved(klamm) ? List.copyOf(classes) : List.of())).map(running ->
+                running.inClusters.computeIfAbsent(klamm, key -> klamm.ownScope().begin(test.isPresent(), false)));
     }
 
     @Override
@@ -129,7 +130,10 @@ final class RunningTests implements Klamm.Observer {
     /** Takes a finished test's failures first, because Spring only logs what a close for DirtiesContext throws. */
     @Override
     public void closing(Klamm klamm) {
-        current(klamm).filter(test -> test.isOver).ifPresent(test -> settle(test, true));
-        current(klamm).filter(test -> !test.hasPassed()).ifPresent(test -> klamm.endChecks(false));
+        current(klamm).filter(test -> test.isOver).ifPresent(test -> {
+            takeCrashes(test, true);
+            test.end(true);
+        });
+        resetting(klamm);
     }
 }

@@ -1,8 +1,9 @@
 package dev.klamm.junit;
 
 import dev.klamm.Application;
-import dev.klamm.Failure;
-import dev.klamm.Fault;
+import dev.klamm.ClusterScope;
+import dev.klamm.ClusterScope.Ending;
+import dev.klamm.ClusterScope.Outcome;
 import dev.klamm.Warnings;
 import java.util.Deque;
 import java.util.List;
@@ -10,15 +11,15 @@ import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.BooleanSupplier;
 
-/** A running test or class, with the rules and applications that were added in it, and the failures of those. */
+/** A running test or class, with its applications and its failures. Each cluster knows the rest. */
 class Scope {
+    /** The thread of the test that has started this thread, because a wait and an application run on their own. */
+    private static final ThreadLocal<Thread> TEST_THREAD = new InheritableThreadLocal<>();
+
     /** JUnit's unique id. */
     final String id;
     final Thread thread = Thread.currentThread();
-    final Deque<Fault> faults = new ConcurrentLinkedDeque<>();
     final Deque<Application> applications = new ConcurrentLinkedDeque<>();
-    /** Newest first. */
-    final Deque<Failure> caused = new ConcurrentLinkedDeque<>();
     final List<Throwable> failures = new CopyOnWriteArrayList<>();
     /** Whether the test's method is over, so that only its after-each methods remain. */
     volatile boolean isOver;
@@ -32,28 +33,29 @@ class Scope {
 
     Scope(String id) {
         this.id = id;
+        TEST_THREAD.set(thread);
     }
 
-    /** Removes and checks the rules. */
-    void closeFaults() {
-        for (Fault fault; (fault = faults.poll()) != null;) {
-            attempt(fault::close);
-        }
+    boolean isOfThisThread() {
+        return thread == TEST_THREAD.get();
     }
 
     boolean hasPassed() {
         return !hasThrown.getAsBoolean() && failures.isEmpty();
     }
 
-    /** Can be called again, for a test that has failed in the meantime. */
-    void undoCaused() {
-        caused.stream().filter(failure -> !failure.outlastsPassedTest() || !hasPassed()).forEach(Failure::undo);
+    /** Ends the scope in a cluster, and returns its report if it has failed. See {@link ClusterScope#end}. */
+    String end(ClusterScope scope, Outcome outcome, boolean keepsOpen) {
+        Ending ending = scope.end(outcome, keepsOpen, false);
+        ending.warnings().forEach(Warnings::warn);
+        failures.addAll(ending.failures());
+        return ending.report();
     }
 
     /** Fails a test that has passed so far, if it has warnings that must fail it. */
     void endWarnings() {
         if (warnings != null && hasPassed()) {
-            warnings.end().ifPresent(this::failed);
+            warnings.end().ifPresent(failures::add);
         } else if (warnings != null) {
             warnings.discard();
         }
@@ -63,12 +65,8 @@ class Scope {
         try {
             step.run();
         } catch (AssertionError | RuntimeException error) {
-            failed(error);
+            failures.add(error);
         }
-    }
-
-    void failed(Throwable failure) {
-        failures.add(failure);
     }
 
     /** Throws the first failure, with the others as suppressed ones. */

@@ -18,8 +18,11 @@ import java.io.PrintStream;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.TreeMap;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.CyclicBarrier;
+import java.util.concurrent.TimeUnit;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -32,7 +35,12 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestMethodOrder;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.api.parallel.Execution;
+import org.junit.jupiter.api.parallel.ExecutionMode;
+import org.junit.platform.engine.TestExecutionResult;
 import org.junit.platform.engine.discovery.DiscoverySelectors;
+import org.junit.platform.launcher.TestExecutionListener;
+import org.junit.platform.launcher.TestIdentifier;
 import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
 import org.junit.platform.launcher.core.LauncherFactory;
 import org.junit.platform.launcher.listeners.SummaryGeneratingListener;
@@ -180,6 +188,89 @@ class TestEndTest {
         }
     }
 
+    /** All tests act while the others are running. The one that pauses a node ends last. */
+    @Execution(ExecutionMode.CONCURRENT)
+    abstract static class ParallelCases {
+        static Klamm klamm;
+        static CyclicBarrier together;
+        static CountDownLatch othersHaveEnded;
+
+        static void prepare(Klamm cluster) {
+            klamm = cluster;
+            together = new CyclicBarrier(4);
+            othersHaveEnded = new CountDownLatch(3);
+        }
+
+        private static void meet() throws Exception {
+            together.await(PATIENT.toSeconds(), TimeUnit.SECONDS);
+        }
+
+        private static void act(Runnable action) throws Exception {
+            meet();
+            action.run();
+            meet();
+            meet(); // the node is paused now
+        }
+
+        @Test
+        void checksTooEarly() throws Exception {
+            act(() -> {
+                klamm.checkMaxRecords("dead", 0);
+                writeLate(klamm, "dead");
+            });
+        }
+
+        @Test
+        void hasAnUnusedRule() throws Exception {
+            act(() -> klamm.fault(Rule.count().api("EndTxn")));
+        }
+
+        @Test
+        void isClean() throws Exception {
+            act(() -> klamm.produce("other", "tea"));
+        }
+
+        @Test
+        void pausesANode() throws Exception {
+            meet();
+            meet();
+            klamm.node(103, NodeAction.PAUSE);
+            meet();
+            assertTrue(othersHaveEnded.await(PATIENT.toSeconds(), TimeUnit.SECONDS));
+            assertTrue(klamm.report().contains("node 103 is paused"));
+        }
+    }
+
+    static class ParallelWithExtension extends ParallelCases {
+        @RegisterExtension
+        static KlammExtension extension = new KlammExtension(OPTIONS.controllers(3));
+
+        @BeforeAll
+        static void start() {
+            prepare(extension);
+        }
+
+        @AfterAll
+        static void check() {
+            assertEquals(List.of(), extension.recover().nodes());
+        }
+    }
+
+    @ExtendWith(CheckExtension.class)
+    static class ParallelWithoutExtension extends ParallelCases {
+        @BeforeAll
+        static void start() {
+            prepare(Klamm.start(OPTIONS.controllers(3)));
+        }
+
+        @AfterAll
+        static void close() {
+            try (Klamm closed = klamm) {
+                assertEquals(List.of(), closed.recover().nodes());
+            }
+        }
+    }
+
     /** Delivers a record that was made before the check. */
     static void writeLate(Klamm klamm, String topic) {
         var text = new StringSerializer();
@@ -190,8 +281,21 @@ class TestEndTest {
 
     private static Map<String, String> failuresOf(Class<?> tests) {
         var summary = new SummaryGeneratingListener();
-        LauncherFactory.create().execute(LauncherDiscoveryRequestBuilder.request()
-                .selectors(DiscoverySelectors.selectClass(tests)).build(), summary);
+        var request = LauncherDiscoveryRequestBuilder.request().selectors(DiscoverySelectors.selectClass(tests));
+        TestExecutionListener counter = new TestExecutionListener() {
+            @Override
+            public void executionFinished(TestIdentifier test, TestExecutionResult result) {
+                if (ParallelCases.othersHaveEnded != null) {
+                    ParallelCases.othersHaveEnded.countDown();
+                }
+            }
+        };
+        if (ParallelCases.class.isAssignableFrom(tests)) {
+            String prefix = "junit.jupiter.execution.parallel.";
+            request.configurationParameters(Map.of(prefix + "enabled", "true", prefix + "config.strategy", "fixed",
+                    prefix + "config.fixed.parallelism", "5"));
+        }
+        LauncherFactory.create().execute(request.build(), summary, counter);
         assertTrue(summary.getSummary().getTestsStartedCount() > 0);
         Map<String, String> found = new TreeMap<>();
         summary.getSummary().getFailures().forEach(
@@ -209,7 +313,9 @@ class TestEndTest {
             System.setProperty(OPTION, "true");
             failures = Map.of(WithExtension.class, failuresOf(WithExtension.class), WithoutExtension.class,
                     failuresOf(WithoutExtension.class), WritesWhileStopping.class,
-                    failuresOf(WritesWhileStopping.class));
+                    failuresOf(WritesWhileStopping.class), ParallelWithExtension.class,
+                    failuresOf(ParallelWithExtension.class), ParallelWithoutExtension.class,
+                    failuresOf(ParallelWithoutExtension.class));
             Klamm klamm = Klamm.start(OPTIONS);
             klamm.checkMaxRecords("dead", 0);
             writeLate(klamm, "dead");
@@ -223,7 +329,7 @@ class TestEndTest {
 
     @Test
     void exactlyTheTestsWithAWarningOrAnErrorFail() {
-        var expected = Map.of("aResetEndsThePause()", "ends the pause of node 1", "cCheckIsTooEarly()", "dead",
+        var expected = Map.of("aResetEndsThePause()", "ended the pause of node 1", "cCheckIsTooEarly()", "dead",
                 "dFailsAfterAnEarlyCheck()", "on purpose", "fFailsDuringAnOutage()", "on purpose",
                 "fFailsDuringAnOutageWhileAttached()", "on purpose",
                 "gFailsWithAKilledNode()", "on purpose", "hHidesAFailedCheck()", "never applied",
@@ -232,6 +338,16 @@ class TestEndTest {
             Map<String, String> found = failures.get(tests);
             assertEquals(expected.keySet(), found.keySet(), tests + " " + found);
             expected.forEach((test, part) -> assertTrue(found.get(test).contains(part), tests + " " + found));
+        }
+    }
+
+    @Test
+    void parallelTestsGetOnlyWhatTheirOwnCallsHaveCaused() {
+        for (Class<?> tests : List.of(ParallelWithExtension.class, ParallelWithoutExtension.class)) {
+            Map<String, String> found = failures.get(tests);
+            assertEquals(Set.of("checksTooEarly()", "hasAnUnusedRule()"), found.keySet(), tests + " " + found);
+            assertTrue(found.get("checksTooEarly()").contains("dead"), found::toString);
+            assertTrue(found.get("hasAnUnusedRule()").contains("EndTxn"), found::toString);
         }
     }
 
