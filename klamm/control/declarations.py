@@ -13,7 +13,7 @@ import os
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from enum import Enum, auto
-from functools import wraps
+from functools import cache, wraps
 from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypeAlias, TypedDict, TypeVar, Unpack, cast, overload
 
 from klamm.control.errors import ClusterError
@@ -164,8 +164,12 @@ class Declaration(NamedTuple):
     @property
     def parameters(self) -> list[inspect.Parameter]:
         """The control's own parameters: all except `self` and `timeout`."""
-        parameters = inspect.signature(self.method).parameters.values()
-        return [each for each in parameters if each.name not in ("self", "timeout")]
+        return [each for name, each in _parameters_of(self.method).items() if name != "timeout"]
+
+
+@cache
+def _parameters_of(method: Callable[..., Any]) -> dict[str, inspect.Parameter]:
+    return {name: each for name, each in inspect.signature(method).parameters.items() if name != "self"}
 
 
 CONTROLS: Final[dict[str, Declaration]] = {}
@@ -180,7 +184,7 @@ def control(module: str, first: str = "", **properties: Any) -> Callable[[Method
         @wraps(method)
         def run(self: Controls[Any], /, *positional: Any, **named: Any) -> Any:
             __tracebackhide__ = True
-            parameters = dict(list(inspect.signature(method).parameters.items())[1:])
+            parameters = _parameters_of(method)
             try:
                 method(self, *positional, **named)  # the body is empty: this only raises Python's usual TypeError
             except TypeError as error:

@@ -40,7 +40,7 @@ async def begin_scope(
     deadline_ms = clock.monotonic_ms() + _TICK_MAX_MS
     while kind == "test" and clock.time_ms() == scope.began_ms and clock.monotonic_ms() < deadline_ms:
         pause = Reply[None]()
-        clock.call_soon(partial(pause.resolve, None))
+        clock.call_later(1, partial(pause.resolve, None))
         await pause
     return {"scope": scope.id}
 
@@ -82,16 +82,18 @@ async def _keep_report(call: ControlCall) -> None:
         call.scope.report = (await report_scope(reporting))["text"]
 
 
-async def judge_rules(call: ControlCall, *, keep_rules: bool, postponed: Collection[int] = ()) -> None:
+async def judge_rules(
+    call: ControlCall, *, keep_rules: bool, postponed: Collection[int] = (), only_warns: bool = False
+) -> None:
     """Find the unused rules of the call's scope, and remove them. Without `keep_rules`, remove the others too.
 
     A fixture that keeps its rules leaves them unjudged, because they may be meant for later tests. `postponed` has the
-    ids of rules that a `with` block will judge.
+    ids of rules that a `with` block will judge. `only_warns` is for the rules of a passed test's teardown.
     """
     if _has_rules(call) and not (keep_rules and call.scope.kind == "fixture"):
         from klamm.control.disruptions.rule_checks import settle_rules
 
-        await settle_rules(call, removes_all=not keep_rules, postponed=postponed)
+        await settle_rules(call, removes_all=not keep_rules, postponed=postponed, only_warns=only_warns)
 
 
 async def undo_failures(call: ControlCall, *, starts_nodes: bool = False) -> None:

@@ -380,7 +380,7 @@ class Cluster(Controls["testing.Fault"]):
         __tracebackhide__ = True
         from klamm.control.scope_controls import end_with_cluster
         from klamm.testing import calls
-        from klamm.testing.doubts import show, warn
+        from klamm.testing.doubts import enforce, show
 
         findings = []
         try:
@@ -394,8 +394,10 @@ class Cluster(Controls["testing.Fault"]):
                 forks.RUNNING.pop(host, None)
                 with real_files(host):
                     host.stop()
-        for finding in findings:
-            (show if has_failed else warn)(*finding)
+        if not has_failed:
+            enforce(findings)
+        for finding in findings if has_failed else ():
+            show(*finding)
 
     def __enter__(self) -> Self:
         return self.start()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import warnings
+from collections.abc import Sequence
 from types import FrameType
 
 from klamm import testing
@@ -21,6 +22,16 @@ def warn(kind: Kind, text: str) -> None:
     if testing.hook.fails_on_warnings() and not _is_expected(text):
         raise _warning(kind, text)
     _issue(_warning(kind, text), may_raise=not kind.is_hint)
+
+
+def enforce(findings: Sequence[Finding]) -> None:
+    """Handle the findings at the end of a test. Raises AssertionError for those that stop, and warns of the others."""
+    __tracebackhide__ = True
+    for kind, text in findings:
+        if not kind.stops:
+            warn(kind, text)
+    if stopping := [text for kind, text in findings if kind.stops]:
+        raise AssertionError("\n".join(stopping))
 
 
 def show(kind: Kind, text: str) -> None:

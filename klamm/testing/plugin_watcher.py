@@ -47,11 +47,11 @@ class _Scope(dict["Cluster", int]):
                 return send_unlisted(cluster, step, scope=self[cluster], **arguments).findings
         return []
 
-    def judge_rules(self, cluster: Cluster, *, keep_rules: bool = True) -> list[Finding]:
+    def judge_rules(self, cluster: Cluster, *, keep_rules: bool = True, only_warns: bool = False) -> list[Finding]:
         from klamm.control.scope_controls import judge_rules
 
         postponed = set(cluster._rules_in_blocks) if keep_rules else ()  # a block can outlast the test, in a fixture
-        return self.run(cluster, judge_rules, keep_rules=keep_rules, postponed=postponed)
+        return self.run(cluster, judge_rules, keep_rules=keep_rules, postponed=postponed, only_warns=only_warns)
 
     def undo_failures(self) -> list[Finding]:
         findings = []
@@ -169,11 +169,11 @@ class PytestWatcher(testing.Watcher):
         if cluster in self._running:
             self._reports.append(self._report(cluster))
             del self._running[cluster]
-            findings = self._test.judge_rules(cluster)
+            findings = self._test.judge_rules(cluster, only_warns=self._has_passed)
             for scope in self._test, *self._entered, *self._fixture_scopes.values():
                 scope.pop(cluster, None)
             self._keep([each for each in findings if each.kind.stops])
-            _warn_of([each for each in findings if not each.kind.stops])
+            _enforce([each for each in findings if not each.kind.stops])
 
     def _keep(self, findings: list[Finding]) -> None:
         self._findings |= dict.fromkeys(findings)
@@ -201,12 +201,12 @@ class PytestWatcher(testing.Watcher):
         findings += test.undo_failures()  # those of the fixtures' teardown
         has_passed = self._has_passed and outcome.excinfo is None
         for cluster in list(test):
-            self._keep(test.judge_rules(cluster, keep_rules=has_passed))  # for a passed test, those of its teardown
+            self._keep(test.judge_rules(cluster, keep_rules=has_passed, only_warns=True))
         findings += test.close(has_passed=has_passed)
         self._entered, self._is_in_test = [], False
         try:
             self._raise_crash()
-            _warn_of([*findings, *(self._findings if has_passed else ())])
+            _enforce([*findings, *(self._findings if has_passed else ())])
         except (Exception, pytest.fail.Exception, pytest.skip.Exception) as crash:
             if outcome.excinfo is None:
                 outcome.force_exception(crash)
@@ -283,13 +283,12 @@ class PytestWatcher(testing.Watcher):
         return "\n\n".join(filter(None, [*earlier, *self._reports, *map(self._report, list(self._running))]))
 
 
-def _warn_of(findings: list[Finding]) -> None:
-    """Show the findings at the end of a test. It has its result already, so even an unused rule only warns."""
+def _enforce(findings: list[Finding]) -> None:
     __tracebackhide__ = True
-    for finding in findings:
-        from klamm.testing.doubts import warn
+    if findings:
+        from klamm.testing.doubts import enforce
 
-        warn(*finding)
+        enforce(findings)
 
 
 def _uses(item: pytest.Item, fixturedef: Any) -> bool:

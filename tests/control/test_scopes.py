@@ -6,8 +6,9 @@ from urllib.request import urlopen
 
 import pytest
 
+from klamm.findings import Kind
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
-from klamm.testing import Cluster
+from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
 from tests.control.members import member
 from tests.control.test_absence import deliver
@@ -141,3 +142,16 @@ def test_a_wrong_scope_is_refused(own, scope, status):
         own("end_scope", scope=scope)
     with raised.value:
         assert raised.value.code == status
+
+
+def test_a_kind_that_stops_fails_its_control_or_the_end_of_its_test(monkeypatch):
+    for kind in Kind.ZERO_MINIMUM, Kind.EARLY_CHECK:
+        monkeypatch.setattr(kind, "stops", True)
+    with Cluster() as cluster:
+        cluster.produce("a", "tea")
+        with pytest.raises(ControlError, match="max_records=0"):
+            cluster.wait(topic="a", records=0)
+        cluster.wait(topic="b", max_records=0)
+        deliver(cluster, "b")
+        with pytest.raises(AssertionError, match="b-0"):
+            cluster.stop()

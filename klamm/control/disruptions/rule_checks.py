@@ -28,7 +28,7 @@ def take_startup_rules(cluster: ControlledCluster, scope: Scope) -> None:
         ledger.uses[rule_id] = RuleUse(scope, has_handle=True)
 
 
-async def settle_rules(call: ControlCall, *, removes_all: bool, postponed: Collection[int]) -> None:
+async def settle_rules(call: ControlCall, *, removes_all: bool, postponed: Collection[int], only_warns: bool) -> None:
     """Judge the rules of the call's scope, and remove those with a finding, or all. A rule gets only one finding."""
     ledger = call.cluster.singleton(FaultLedger)
 
@@ -46,7 +46,7 @@ async def settle_rules(call: ControlCall, *, removes_all: bool, postponed: Colle
         await remove(rules)  # first, so that the outcome of their controls is known
         if (later := own_rules()) != rules:  # such a control has added a rule
             await remove(rules := later)
-    wrong = await _judge(call, rules, excuses_all=False)
+    wrong = await _judge(call, rules, only_warns=only_warns)
     await remove(wrong)
     for rule in rules if removes_all else wrong:
         ledger.uses.pop(rule.id, None)
@@ -55,17 +55,17 @@ async def settle_rules(call: ControlCall, *, removes_all: bool, postponed: Colle
 async def judge_remaining_rules(call: ControlCall) -> None:
     """Judge the rules that no test has owned. They may be meant for tests that have not run."""
     ledger = call.cluster.singleton(FaultLedger)
-    await _judge(call, [ledger.known[rule_id] for rule_id in ledger.uses], excuses_all=True)
+    await _judge(call, [ledger.known[rule_id] for rule_id in ledger.uses], only_warns=True)
 
 
-async def _judge(call: ControlCall, rules: list[Rule], *, excuses_all: bool) -> list[Rule]:
+async def _judge(call: ControlCall, rules: list[Rule], *, only_warns: bool) -> list[Rule]:
     """Add the findings of these rules to the call, and return the rules that have one."""
     ledger, wrong = call.cluster.singleton(FaultLedger), []
     if rules:
         await ledger.collect_misses(call.cluster, rules)
     for rule in rules:
         use = ledger.uses.get(rule.id)  # its `with` block may have judged it meanwhile
-        if use and (finding := judge_rule(ledger.describe(rule), may_be_unused=excuses_all or use.may_be_unused)):
-            call.findings.append(finding)
+        if use and (finding := judge_rule(ledger.describe(rule), may_be_unused=only_warns or use.may_be_unused)):
+            call.findings.append(finding._replace(kind=Kind.UNUSED_SHARED_RULE) if only_warns else finding)
             wrong.append(rule)
     return wrong
