@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import sys
 import threading
+import traceback
 from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
@@ -190,7 +191,7 @@ class PytestWatcher(testing.Watcher):
         except testing.ClusterError:  # the cluster has stopped or hangs
             return ""
         except Exception as error:  # raising it in a hook would end the whole run
-            return f"klamm cannot build its report: {error!r}"
+            return f"klamm cannot build its report:\n{''.join(traceback.format_exception(error, limit=-3))}"
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
