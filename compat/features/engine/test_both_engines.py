@@ -5,6 +5,7 @@ same on both.
 import asyncio
 import json
 import threading
+import warnings
 from contextlib import closing, contextmanager, nullcontext
 from urllib.request import urlopen
 
@@ -18,7 +19,8 @@ from klamm.client import acls, configs, groups, quotas, users
 from klamm.client.blocking import Client
 from klamm.findings import Kind
 from klamm.system import real_time
-from klamm.testing import Cluster, ClusterError, ControlError
+from klamm.testing import Cluster, ClusterError, ControlError, KlammWarning
+from tests.control.members import member
 from tests.finding_kinds import finds
 from tests.observations.clients import kinds, make_all_mistakes
 
@@ -61,6 +63,19 @@ def values(cluster, topic):
 
 def test_observations(cluster):
     assert make_all_mistakes(cluster) == kinds(cluster)
+
+
+def test_a_wait_knows_whether_the_input_was_delivered(cluster):
+    cluster.create_topic("refunds")
+    cluster.produce("orders", "tea")
+    with member(cluster, topic="refunds"):
+        with finds(Kind.UNREAD_INPUT, "orders"):
+            cluster.wait(group="g", lag=0)
+        with member(cluster, "other", "orders") as other:
+            wait_until(lambda: other.values)
+        with warnings.catch_warnings(record=True, action="always", category=KlammWarning) as given:
+            cluster.wait(group="g", lag=0)
+    assert given == []
 
 
 def test_arranging_and_asserting(cluster):
