@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.declarations import CONTROLS
 from klamm.control.errors import ClusterError
-from klamm.findings import Kind
 from klamm.launch.node import NodeInfo, NodeInProcess, NodeRunner
 from klamm.launch.plan import ClusterPlan, NodePlan, nodes_in, plan_cluster
 from klamm.launch.ports import Ports
@@ -408,6 +407,7 @@ def stop_limit_s(start_timeout_s: float | None, slowness: float = 1) -> float:
 
 
 def _warn_of_kill(what: str, limit_s: float) -> None:
+    from klamm.findings import Kind
     from klamm.testing.doubts import warn
 
     way_out = "A clean stop needs a quorum of controllers. On a slow machine, raise start_timeout"
