@@ -107,6 +107,8 @@ class Cluster(Controls["testing.Fault"]):
     _has_marked_rules = False
     """Whether the rules in `faults` belong to the test or fixture that starts the cluster."""
     _has_block_failed = False
+    _host: ClusterThread | ClusterProcess | None = None
+    _supervisor: Supervisor | None = None
 
     _owner = 0
     """The id of the process that started the cluster."""
@@ -178,9 +180,7 @@ class Cluster(Controls["testing.Fault"]):
             raise InvalidArgumentError(str(error)) from None
         self._spec = self._spec._replace(features=dict(self._spec.features))  # a plain dict, so that it can be pickled
         self._process = process
-        self._host: ClusterThread | ClusterProcess | None = None
         self._nodes: dict[int, ClusterNode] = {}
-        self._supervisor: Supervisor | None = None
         self._rules_in_blocks: set[int] = set()
         """The ids of the fault rules whose `with` block has not ended yet."""
 
