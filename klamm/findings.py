@@ -33,12 +33,12 @@ class Kind(Enum):
     UNCHECKED_SCHEMA = _WARNS, "A record has a schema id, but klamm cannot confirm what it means in the target."
 
     # Reading records
-    FILTER = _STOPS, "A filter is evidently mistaken, and the command would write or commit by it."
+    FILTER = _STOPS, "A filter is evidently mistaken. A plain `consume` still prints its result."
     LOSSY_OUTPUT = _WARNS, "Plain lines hide a tombstone or split a value, which harms only some of their readers."
     INCOMPLETE = _STOPS, "A result lacks a part. It is still printed."
 
     # Checking a schema
-    SIMILAR_SUBJECT = _STOPS, "A schema is checked against a missing subject whose name is almost that of another."
+    SIMILAR_SUBJECT = _STOPS, "A check or a level is for a missing subject whose name is almost that of another."
 
     # Starting a broker
     RESEEDING = _STOPS, "A seed's records have changed, and seeding the topic again would delete other records."

@@ -6,35 +6,28 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from klamm.control.filter_facts import FilterFacts, SchemaFacts
+from klamm.findings import Finding, Kind
 from klamm.record_tools.diagnosis.judge import Cause, Diagnosis, why_missing, why_unequal
 from klamm.record_tools.diagnosis.survey import Sought, Strength
 from klamm.schemas.record_json import doubt_about_unit
-from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.record_filter import BlindSpots
 
 
-class Doubt(NamedTuple):
-    """Why a filter may have missed a record. `is_hint` says that a correct test can look the same."""
-
-    text: str
-    is_hint: bool = False
-
-
 def doubt_about_misses(
     where: Mapping[str, Any], topic: str, total: int, blind: BlindSpots, facts: FilterFacts | None
-) -> Doubt | None:
+) -> Finding | None:
     """Return why a filter may have missed some of a topic's `total` records. `facts` is None if it has found some."""
     # Once the filter has found records, their format is the topic's, and data of another kind hardly hides one more.
     if blind.undecoded and (blind.has_structured or facts is not None):
-        return Doubt(_skipped(where, topic, total, blind))
+        return Finding(Kind.BLIND_FILTER, _skipped(where, topic, total, blind))
     if facts is None:
         return None
     doubts = [*_of_schemas(topic, blind, facts), *_of_terms(topic, facts)]
     if unit := doubt_about_unit("the timestamp of where", where.get("timestamp")):
-        doubts.append(Doubt(unit, is_hint=not total))
-    return min(doubts, key=lambda doubt: doubt.is_hint, default=None)
+        doubts.append(Finding(Kind.BLIND_FILTER if total else Kind.MAYBE_BLIND_FILTER, unit))
+    return min(doubts, key=lambda doubt: doubt.kind.is_hint, default=None)
 
 
 def _skipped(where: Mapping[str, Any], topic: str, total: int, blind: BlindSpots) -> str:
@@ -47,26 +40,26 @@ def _skipped(where: Mapping[str, Any], topic: str, total: int, blind: BlindSpots
     )
 
 
-def _of_schemas(topic: str, blind: BlindSpots, facts: FilterFacts) -> Iterator[Doubt]:
+def _of_schemas(topic: str, blind: BlindSpots, facts: FilterFacts) -> Iterator[Finding]:
     for part, misfit in blind.misfits.items():
         schemas = facts.schemas.get(part, SchemaFacts())
         if misfit and not schemas.has_other_fit:
             # A serializer registers an event type when it first writes one, so an absent type can lack its schema.
             text = f"where cannot match any record, because it fits no record in {topic}: {misfit}"
-            yield Doubt(text, is_hint=schemas.has_event_types)
+            yield Finding(Kind.MAYBE_BLIND_FILTER if schemas.has_event_types else Kind.BLIND_FILTER, text)
     for schemas in facts.schemas.values():
         if schemas.refusal:
-            yield Doubt(f"where fits no schema of {topic}: {schemas.refusal}", is_hint=True)
+            yield Finding(Kind.MAYBE_BLIND_FILTER, f"where fits no schema of {topic}: {schemas.refusal}")
 
 
-def _of_terms(topic: str, facts: FilterFacts) -> Iterator[Doubt]:
+def _of_terms(topic: str, facts: FilterFacts) -> Iterator[Finding]:
     for term in facts.terms:
         diagnosis = why_unequal(term) or why_missing(term)
         if diagnosis is None or diagnosis.strength < Strength.LIKELY:  # a test that passes must not be noisy
             continue
         in_schemas = facts.schemas.get(term.sought.part, SchemaFacts()).words
         if diagnosis.cause is not Cause.SIMILAR_NAME or term.sought.route[diagnosis.depth] not in in_schemas:
-            yield Doubt(f"where asks for {_explained(topic, term.sought, diagnosis)}", is_hint=True)
+            yield Finding(Kind.MAYBE_BLIND_FILTER, f"where asks for {_explained(topic, term.sought, diagnosis)}")
 
 
 def _explained(topic: str, sought: Sought, diagnosis: Diagnosis) -> str:

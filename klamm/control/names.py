@@ -13,7 +13,7 @@ from difflib import get_close_matches
 from fnmatch import fnmatchcase
 from typing import Final
 
-from klamm.system.typos import differ_in_one_letter, letters_of
+from klamm.system.typos import differ_in_label, differ_in_one_letter, letters_of
 from klamm.system.typos import is_clear_typo as is_clear_typo
 
 _SIMILARITY: Final = 0.8
@@ -52,9 +52,7 @@ def misspelling_of(name: str, known: Collection[str]) -> str | None:
     # Two different words, as in "stock-reserved" and "stock-released", are two things, however similar they look.
     if not is_clear_typo(name, similar) and not differ_in_one_letter(name, similar):
         return None
-    # Names can differ in a short label on purpose: "groupA" and "groupB", or "eu.shop" and "us.shop".
-    label = r"(?<![^-_.])[^-_.]{1,3}(?![^-_.])|(?<=[a-z])[A-Z]$"
-    return None if re.sub(label, "?", name) == re.sub(label, "?", similar) else similar
+    return None if differ_in_label(name, similar) else similar
 
 
 def are_same_dead_letters(name: str, other: str) -> bool:

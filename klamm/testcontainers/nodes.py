@@ -233,7 +233,7 @@ class Node:
         except KafkaError:
             self.has_served = True  # the node has failed, so it is unknown. Do not claim the opposite
         try:
-            report = await asyncio.to_thread(self.cluster.control, "report", {"timeout": _REPORT_TIMEOUT_S})
+            report = await asyncio.to_thread(self.cluster.run_control, "report", {"timeout": _REPORT_TIMEOUT_S})
         except ClusterError as error:
             self.report = f"klamm could not build the report: {error}"
         else:

@@ -22,7 +22,7 @@ from klamm.control.scopes import AbsenceCheck
 from klamm.control.topic_data.topics import existing_partitions
 from klamm.control.tracking.ledger import add_returned, keep_check
 from klamm.control.waiting.counting import committed_reader, held_back
-from klamm.findings import Kind
+from klamm.findings import Finding, Kind
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
@@ -30,7 +30,6 @@ from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     from klamm.control.declarations import Decoding
-    from klamm.control.filter_doubts import Doubt
     from klamm.control.filter_facts import FilterFacts
     from klamm.control.record_filter import BlindSpots, Matcher
     from klamm.schemas.lookup import Schemas
@@ -115,13 +114,13 @@ async def records(
             call.add_finding(Kind.ALWAYS_TRUE, f"records: {doubt}")
         # A wait that has ended has what it wanted, so a poison pill beside those records deserves no warning.
         if not wanted and (miss := await _doubt_about_misses(call, query, progress, has_found=bool(found))):
-            call.add_finding(Kind.MAYBE_BLIND_FILTER if miss.is_hint else Kind.BLIND_FILTER, f"records: {miss.text}")
+            call.add_finding(miss.kind, f"records: {miss.text}")
     return found
 
 
 async def _doubt_about_misses(
     call: ControlCall, query: _Query, progress: _Progress, *, has_found: bool
-) -> Doubt | None:
+) -> Finding | None:
     if not query.where or progress.blind is None:
         return None
     from klamm.control.filter_doubts import doubt_about_misses
