@@ -230,10 +230,15 @@ class PytestWatcher(testing.Watcher):
         yield
 
     def begin_test(self) -> None:
-        self._test = _Scope("test")
-        self._entered = [self._test]
+        self._test, self._entered = _Scope("test"), []
+        self._enter(self._test)
+
+    def _enter(self, scope: _Scope) -> None:
+        """Send all further calls through a scope, and begin it in the clusters that do not have it yet."""
         for cluster in list(self._running):
-            self._test.begin(cluster)
+            if cluster not in scope:
+                scope.begin(cluster)
+        self._entered.append(scope)
 
     @pytest.hookimpl(hookwrapper=True)
     def pytest_fixture_setup(self, fixturedef: Any) -> Generator[None, Any, None]:
@@ -242,14 +247,12 @@ class PytestWatcher(testing.Watcher):
             yield
             return
         scope = self._fixture_scopes[fixturedef] = _Scope("fixture")
-        for cluster in list(self._running):
-            scope.begin(cluster)
         outer, self._fixture = self._fixture, fixturedef
-        self._entered.append(scope)
+        self._enter(scope)
         yield
         self._fixture = outer
         self._entered.pop()
-        fixturedef.addfinalizer(lambda: self._entered.append(scope))  # this runs before the fixture's own teardown
+        fixturedef.addfinalizer(lambda: self._enter(scope))  # this runs before the fixture's own teardown
 
     def pytest_fixture_post_finalizer(self, fixturedef: Any) -> None:
         """End a fixture's scope, and detach its applications, because it can be set up again."""

@@ -366,6 +366,18 @@ def producer(klamm_module_cluster):
     yield producer
     assert producer.flush(30) == 0
 
+class TestFixtureThatIsOlderThanTheCluster:
+    @pytest.fixture(scope="class")
+    def to_pause(self):
+        yield (clusters := [])
+        clusters[0].node(1, "pause")
+
+    def test_it_pauses_in_its_teardown(self, to_pause, request):
+        to_pause.append(request.getfixturevalue("klamm_module_cluster"))
+
+def test_its_failure_is_undone(klamm_module_cluster):
+    assert state(klamm_module_cluster) == (False, False)
+
 def test_leaves_failures(klamm_module_cluster, producer):
     klamm_module_cluster.rotate_certificates(expired=True)
     klamm_module_cluster.node(1, "pause")
@@ -401,4 +413,4 @@ def test_the_end_of_a_test_undoes_its_failures_before_its_fixtures_end(tmp_path:
     command = [sys.executable, "-m", "pytest", "-q", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "6 passed" in done.stdout
+    assert "8 passed" in done.stdout
