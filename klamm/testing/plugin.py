@@ -198,6 +198,7 @@ def _cluster(request: pytest.FixtureRequest, given: Any = None) -> Iterator[Clus
         pytest.fail(f"invalid {'fixture klamm_session_arguments' if given else 'marker klamm'}: {reason}", False)
     cluster._has_marked_rules = True
     with cluster:
+        cluster._has_marked_rules = False  # a test that restarts the cluster does not have to trigger them again
         yield cluster
         if request.scope != "function" and arguments.get("faults"):
             from klamm.control.scope_controls import judge_rules

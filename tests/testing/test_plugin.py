@@ -220,6 +220,12 @@ def test_rule(klamm_module_cluster, beat, end):
 def test_only_the_rule_of_the_test_that_passed_is_left(klamm_module_cluster):
     assert [rule["id"] for rule in klamm_module_cluster.clear()["rules"]] == [3]
 
+@pytest.mark.klamm(faults=[{"do": "count", "api": "Heartbeat"}])
+def test_a_restart_does_not_demand_another_hit(klamm_cluster, beat):
+    beat(klamm_cluster)
+    klamm_cluster.stop()
+    klamm_cluster.start()
+
 def test_keep(klamm_module_cluster, capsys):
     from klamm.cli.main import main
 
@@ -247,7 +253,7 @@ def test_what_a_test_leaves_on_a_shared_cluster(tmp_path: Path) -> None:
     (tmp_path / "pytest.ini").write_text("[pytest]\nklamm_reset_keep = all\n")
     command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
-    assert "3 passed, 1 skipped, 1 xfailed" in done.stdout, done.stdout + done.stderr
+    assert "4 passed, 1 skipped, 1 xfailed" in done.stdout, done.stdout + done.stderr
     command.append("--klamm-reset-keep=users,topics")
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     assert "some of users, acls, quotas, settings; not topics" in done.stderr
