@@ -128,6 +128,15 @@ def test_a_rule_whose_hits_the_test_has_read_only_warns(own):
     assert test.end() == ["unused-shared-rule"]
 
 
+@pytest.mark.parametrize(("has_handle", "kind"), [(False, "unused-shared-rule"), (True, "unused-rule")])
+def test_a_test_may_expect_the_failed_control_of_a_rule_without_a_handle(cluster, own, has_handle, kind):
+    test = own.begin()
+    rule = test("fault", do="run", api="ListGroups", control="delete_topic missing", has_handle=has_handle)
+    hit(cluster)
+    assert "does not exist" in test("wait", fault=rule["id"], hits=0, excuses=True)["failure"]
+    assert test.end() == [kind]
+
+
 def test_checks_wait_for_the_second_end_and_a_scope_ends_those_within_it(cluster, own):
     run = own.begin(kind="run")
     run.begin()("wait", topic="a", max_records=0)

@@ -66,6 +66,8 @@ async def _judge(call: ControlCall, rules: list[Rule], *, only_warns: bool) -> l
     for rule in rules:
         use = ledger.uses.get(rule.id)  # its `with` block may have judged it meanwhile
         if use and (finding := judge_rule(ledger.describe(rule), may_be_unused=only_warns or use.may_be_unused)):
-            call.findings.append(finding._replace(kind=Kind.UNUSED_SHARED_RULE) if only_warns else finding)
+            # A test that has read the state of a rule without a handle may also expect its control to fail.
+            is_excused = only_warns or (use.may_be_unused and not use.has_handle)
+            call.findings.append(finding._replace(kind=Kind.UNUSED_SHARED_RULE) if is_excused else finding)
             wrong.append(rule)
     return wrong
