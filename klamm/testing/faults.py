@@ -69,8 +69,10 @@ class Fault:
         __tracebackhide__ = True
         with contextlib.nullcontext() if error is None else contextlib.suppress(ClusterError):
             self.cluster._rules_in_blocks.discard(self.id)
-            (state,) = self.cluster.control("clear", id=self.id, is_judged=True)["rules"]
-            self._removed = self._removed or state
+            # The state of a cleared rule is known, so its cluster need not be running.
+            with contextlib.suppress(ClusterError) if self._removed else contextlib.nullcontext():
+                (state,) = self.cluster.control("clear", id=self.id, is_judged=True)["rules"]
+                self._removed = self._removed or state
             if not (failure := self.failure()):
                 return
             if error is None:

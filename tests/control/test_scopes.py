@@ -164,3 +164,11 @@ def test_a_kind_that_stops_fails_its_control_or_the_end_of_its_test(monkeypatch)
         deliver(cluster, "b")
         with pytest.raises(AssertionError, match="b-0"):
             cluster.stop()
+
+
+def test_the_block_of_a_cleared_rule_may_end_after_its_cluster(cluster):
+    with cluster.fault("count", api="ListGroups") as fault:
+        hit(cluster)
+        fault.clear()
+        cluster.stop()
+    assert fault.hits == 1
