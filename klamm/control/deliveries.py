@@ -154,6 +154,12 @@ class DeliveryTable:
                 if api_key != apis.FIND_COORDINATOR:
                     self._reads.consumers.add((client_id, group_id))
 
+    def forget_offsets(self, topic: str) -> None:
+        """Empty the rows of a deleted topic. They stay, because they prove that their readers have got some record."""
+        for (_, _, name, _), row in self._rows.items():
+            if name == topic:
+                row.first = row.end = 0
+
     def reads(self) -> Reads:
         """Return a copy, without the reads of klamm's own nodes and services."""
         rows = [

@@ -14,6 +14,7 @@ from klamm.server.network import request_log
 from klamm.testing import Cluster
 from klamm.testing.calls import send_unlisted
 from tests.control.members import member
+from tests.control.test_absence import deliver
 from tests.finding_kinds import finds
 
 
@@ -47,6 +48,24 @@ def test_only_the_partitions_with_records_are_listed(has_session):
         assert table(cluster) == expected
         cluster.reset()
         assert table(cluster) == []
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_reading_a_deleted_topic_does_not_count_for_its_successor(restarts):
+    with Cluster(topics=["t"]) as cluster:
+        cluster.produce("t", "old")
+        with closing(KafkaConsumer(**cluster.kafka_python_config)) as consumer:
+            consumer.assign([TopicPartition("t", 0)])
+            consumer.seek_to_beginning()
+            next(consumer)
+        if restarts:
+            cluster.node(1, "restart")
+        cluster.delete_topic("t")
+        cluster.create_topic("t")
+        cluster.wait(topic="t", max_records=0)
+        deliver(cluster, "t")
+        with finds(Kind.EARLY_CHECK, "topic t"):
+            cluster.recheck()
 
 
 def test_a_finding_does_not_need_the_request_log(monkeypatch):

@@ -214,6 +214,15 @@ async def reads_of(cluster: ControlledCluster) -> Reads:
     return reads._replace(is_complete=reads.is_complete and is_known)
 
 
+async def forget_delivered_offsets(cluster: ControlledCluster, topic: str) -> None:
+    """Keep the deliveries of a deleted topic from counting for a new topic of that name, whose offsets begin at 0."""
+    from klamm.control.tracking.ledger import Ledger
+
+    saved = cluster.singleton(Ledger).saved_reads.deliveries
+    saved[:] = [each._replace(first=0, end=0) if each.partition[0] == topic else each for each in saved]
+    await cluster.run_even_if_paused(_forget_offsets, topic)
+
+
 async def _forget(call: ControlCall) -> None:
     await call.run_on_brokers(_forget_subscriptions)
 
@@ -233,6 +242,10 @@ def consumer_notes(context: NodeContext) -> ConsumerFacts:
 def _forget_subscriptions(context: NodeContext) -> None:
     consumer_notes(context).topics.clear()
     consumer_notes(context).deliveries.clear()
+
+
+def _forget_offsets(context: NodeContext, topic: str) -> None:
+    consumer_notes(context).deliveries.forget_offsets(topic)
 
 
 def _reads(context: NodeContext) -> Reads:
