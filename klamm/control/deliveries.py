@@ -36,8 +36,8 @@ class Delivery(NamedTuple):
     """What one reader has been sent of a partition, for the last time at `time_s`.
 
     `group` is that of a share fetch, or the one whose coordinator the connection has looked up, or None. `first` is the
-    lowest offset. `end` is the end of what it could read then, so a response that had reached its
-    size limit has ended earlier.
+    lowest offset that it was sent. `end` is the partition's readable end at its last fetch. That is an upper bound,
+    because a response stops at its size limit.
     """
 
     client_id: ClientId

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
 
 ScopeKind: TypeAlias = Literal["test", "fixture", "run"]
-"""A "fixture" lasts for the tests that need it. A "run" has all other calls of a process, whatever they are for."""
+"""A "fixture" lasts for the tests that need it. A "run" has a process's calls outside tests and fixtures."""
 Outcome: TypeAlias = Literal["passed", "failed", "skipped"]
 
 _OPEN_MAX: Final = 10_000
@@ -65,7 +65,7 @@ class Scope:
 
     @property
     def heir(self) -> Scope:
-        """The scope itself, or after its end the open scope around it, which gets whatever it has left."""
+        """The scope that gets this one's new checks and input: itself, or after its end the open scope around it."""
         return self if self.is_open or self.parent is None else self.parent.heir
 
     def is_within(self, other: Scope) -> bool:

@@ -1,4 +1,4 @@
-"""The way of a control from a test to its cluster, in three hops.
+"""Sends a control from a test to its cluster, in three hops.
 
 `call_declared` converts the test's own objects, `call_watched` involves the pytest plugin and the applications, and
 `send` reaches the cluster and shows its findings.
