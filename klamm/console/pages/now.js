@@ -96,7 +96,7 @@ function Row({ row, state, isDeleted }) {
     const name = html`<span class="clipped" title=${row.topic}>${row.topic}</span>-${row.partition} @${row.offset}`;
     const to = address("topic", { name: row.topic, record: `${row.partition}.${row.offset}`, start: `offset:${row.offset}`, partitions: row.partition });
     return html`<tr class=${isDeleted ? "aborted" : state}>${first}
-      <td class="name">${isDeleted ? html`${name}<span class="tag">topic deleted</span>` : html`<${Link} to=${to}>${name}<//>`}</td>
+      <td class="name">${isDeleted ? html`${name}<span class="tag">topic deleted</span>` : html`<${Link} to=${to} aria-label=${`${row.topic}-${row.partition} @${row.offset}`}>${name}<//>`}</td>
       <td class="name from">${row.client && html`from <b class="clipped" title=${row.client}>${row.client}</b>`}</td>
       <td class="data"><${Part} part=${row.key} /></td>
       <td class="data"><${Mark} state=${state} /><${Part} part=${row.value} /></td>
