@@ -376,14 +376,12 @@ func (c *Cluster) crashes(isChosen func(*Application) bool) error {
 // stopApplications stops the applications that are due, latest first, and returns their crashes.
 func (c *Cluster) stopApplications(isDue func(*Application) bool) (failures error) {
 	c.mu.Lock()
-	all := slices.Clone(c.applications)
+	due := slices.DeleteFunc(slices.Clone(c.applications), func(a *Application) bool { return !isDue(a) })
 	c.applications = slices.DeleteFunc(c.applications, isDue)
 	c.mu.Unlock()
-	slices.Reverse(all)
-	for _, a := range all {
-		if isDue(a) {
-			failures = errors.Join(failures, a.stop(context.Background()))
-		}
+	slices.Reverse(due)
+	for _, a := range due {
+		failures = errors.Join(failures, a.stop(context.Background()))
 	}
 	return failures
 }

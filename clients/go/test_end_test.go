@@ -190,3 +190,36 @@ func TestOutputThatWasCutSaysSo(t *testing.T) {
 		equal(t, strings.Contains(standardError(t, func() { application.Output() }), "lacks its beginning"), isCut)
 	}
 }
+
+// A hooked test calls a function when klamm first asks for its outcome, which is while it ends.
+type hooked struct {
+	*recorder
+	once      sync.Once
+	meanwhile func()
+}
+
+func (h *hooked) Failed() bool {
+	h.once.Do(h.meanwhile)
+	return h.recorder.Failed()
+}
+
+func TestTheEndOfATestLeavesTheApplicationsOfOtherTests(t *testing.T) {
+	t.Parallel()
+	shared := launch(t, klamm.Options{})
+	broken := func(ctx context.Context) error {
+		<-ctx.Done()
+		return errors.New("broken")
+	}
+
+	beginning := &recorder{TB: t}
+	ending := &hooked{recorder: &recorder{TB: t}, meanwhile: func() { shared.Watch(beginning).Run(broken) }}
+	shared.Watch(ending)
+	equal(t, ending.end(), "")
+	contains(t, beginning.end(), "broken")
+
+	last := &recorder{TB: t}
+	shared.Watch(last)
+	ending = &hooked{recorder: &recorder{TB: t}, meanwhile: func() { equal(t, last.end(), "") }}
+	shared.Watch(ending).Run(broken)
+	contains(t, ending.end(), "broken")
+}

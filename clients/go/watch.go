@@ -123,8 +123,12 @@ func (c *Cluster) settle(isLast bool) {
 	c.mu.Lock()
 	takesShared := c.isInnermost(w) && !w.t.Skipped() // a skipped test cannot fail, so it leaves that to a later one
 	c.mu.Unlock()
-	isOwn := func(a *Application) bool { return a.cluster.test == w || (isLast && a.isOfTest) }
-	w.failures = errors.Join(w.failures, c.crashes(func(a *Application) bool { return takesShared || isOwn(a) }))
+	// Even beside the last test, another one may still be ending, or may begin meanwhile.
+	isOwnerless := func(a *Application) bool { return a.cluster.test == nil || a.cluster.test.hasEnded }
+	isOwn := func(a *Application) bool { return a.cluster.test == w || (isLast && a.isOfTest && isOwnerless(a)) }
+	w.failures = errors.Join(w.failures, c.crashes(func(a *Application) bool {
+		return isOwn(a) || (takesShared && (isOwnerless(a) || a.concerns(w)))
+	}))
 	end(true) // first, because an application may wait for a paused node
 	w.failures = errors.Join(w.failures, c.stopApplications(isOwn))
 	outcome := w.outcome()
