@@ -28,10 +28,13 @@ class Watcher {
   /** Resolves when the cluster knows the running tests. */
   async started(cluster, supervisor, { isAttached, hasRules }) {
     const run = new Scope(cluster.controlUrl, undefined, "run", !isAttached);
-    this.#clusters.set(cluster, { supervisor, run });
-    await run.id;
-    for (const test of [...this.#tests]) await this.#beginScope(test, cluster, !isAttached);
+    const [known, owner] = [{ supervisor, run }, this.currentTest];
+    this.#clusters.set(cluster, known);
     if (hasRules) this.addedRule(cluster);
+    // The startup rules belong to the test that has started the cluster, which may be any of several.
+    if (this.isInTest && !owner) known.overlap = new Scope(cluster.controlUrl, run, "run", !isAttached);
+    const begun = [...this.#tests].map((test) => this.#beginScope(test, cluster, test === owner && !isAttached));
+    await Promise.all([run.id, known.overlap?.id, ...begun]);
   }
 
   #beginScope(test, cluster, fromStartup) {

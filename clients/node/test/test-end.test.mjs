@@ -147,3 +147,12 @@ test("output that was cut says so", async (t) => {
     assert.match(await warningsOf(t, async () => application.output), warning);
   }
 });
+
+test("the startup rules of a concurrent test's cluster end with the last test", async () => {
+  const [owner, other] = [watcherOf().begin(() => undefined), watcherOf().begin(() => undefined)];
+  const own = await start({ faults: ["do=hold,api=Produce"] });
+  const [first, last] = [await watcherOf().end(other, "passed"), await watcherOf().end(owner, "passed")];
+  await own.stop();
+  assert.equal(first.error, undefined);
+  assert.match(last.error.message, /never applied/);
+});
