@@ -202,6 +202,7 @@ func (c *Cluster) Close() error { return c.warnOfFailure(c.close()) }
 func (c *Cluster) close() (err error) {
 	c.closing.Do(func() {
 		unused := c.show(c.endScope(c.scope, passed, Args{"keep_open": true}))
+		c.hasRules.Store(false)
 		c.mu.Lock()
 		c.isClosed = true
 		watches := slices.Clone(c.watches)

@@ -223,3 +223,13 @@ func TestTheEndOfATestLeavesTheApplicationsOfOtherTests(t *testing.T) {
 	shared.Watch(ending).Run(broken)
 	contains(t, ending.end(), "broken")
 }
+
+func TestTheRulesOfAClosedAttachmentCountAsChecked(t *testing.T) {
+	t.Setenv("KLAMM_FAIL_ON_WARNINGS", "1")
+	owner, ctx := launch(t, klamm.Options{}), within(t, 5*time.Minute)
+	attached := must(klamm.Connect(ctx, owner.ControlURL()))
+	equal(t, failuresOf(t, attached, func() {
+		must(attached.Fault(ctx, klamm.Rule{Do: klamm.Count, Optional: true}))
+		ok(errors.Join(attached.Close(), owner.Close()))
+	}), "")
+}

@@ -86,6 +86,7 @@ class Watcher {
     const passed = tests.filter((test) => test.outcome() === "passed" && test.failures.length === 0);
     for (const test of tests) if (!passed.includes(test)) await this.#addReport(test, cluster);
     const failures = shown(await run.end("passed", { keep_open: true }));
+    run.cluster.hasRules = false;
     failures.push(...(await supervisor.close()));
     const ended = await run.end("passed");
     if (failures.length === 0 && !tests.some((test) => test.outcome() === "failed")) failures.push(...shown(ended));

@@ -156,3 +156,12 @@ test("the startup rules of a concurrent test's cluster end with the last test", 
   assert.equal(first.error, undefined);
   assert.match(last.error.message, /never applied/);
 });
+
+test("the rules of a stopped attachment count as checked", async (t) => {
+  const running = watcherOf().begin(() => undefined);
+  const own = await start();
+  const attached = await attach(own.controlUrl);
+  await attached.fault("count", { optional: true });
+  for (const each of [attached, own]) await each.stop();
+  assert.equal(await warningsOf(t, () => watcherOf().end(running, "passed")), "");
+});

@@ -313,6 +313,7 @@ public class Klamm extends Controls implements AutoCloseable {
             OBSERVERS.forEach(observer -> observer.closing(this));
             // First, because a rule can hold an application's request.
             List<AssertionError> unused = shown(ownScope.end(Outcome.PASSED, true, false));
+            ownScope.hasRules.set(false);
             unused.forEach(failure -> warnOfFailedClose(failure.getMessage()));
             for (Application application : supervisor.close()) {
                 try {
