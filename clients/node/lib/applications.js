@@ -163,8 +163,8 @@ class Supervisor {
   }
 
   /** Stops the applications of a test. Returns the texts of their failures that nothing has reported. */
-  endTest(test, isLast) {
-    return this.#stop(({ owner }) => owner === test || (isLast && owner));
+  endTest(isOwn) {
+    return this.#stop(isOwn);
   }
 
   /** Ends the running waits, because those on an attached cluster would keep the process alive. */

@@ -150,8 +150,10 @@ class Watcher {
     for (const supervisor of takesShared ? supervisors : []) test.failures.push(...(await supervisor.takeCrashes()));
     for (const cluster of this.#clusters.keys()) await this.#reportWaits(test, cluster);
     await end({ keep_open: true }); // first, because an application may wait for a paused node
+    // Even beside the last test, another one may still be ending, or may have begun meanwhile.
+    const isOwn = ({ owner }) => owner === test || (isLast && owner && !this.#tests.has(owner));
     for (const supervisor of supervisors) {
-      test.failures.push(...(await supervisor.endTest(test, isLast)));
+      test.failures.push(...(await supervisor.endTest(isOwn)));
       if (isLast && supervisor.abandonWaits() && given === "passed") warn("klamm: a test has passed while a wait was still running: is an await missing?");
     }
     const before = outcome();

@@ -165,3 +165,21 @@ test("the rules of a stopped attachment count as checked", async (t) => {
   for (const each of [attached, own]) await each.stop();
   assert.equal(await warningsOf(t, () => watcherOf().end(running, "passed")), "");
 });
+
+test("the end of a test leaves the applications of a test that begins meanwhile", async () => {
+  const ending = watcherOf().begin(() => undefined);
+  await ending.begun;
+  let resolve;
+  const promise = new Promise((done) => (resolve = done));
+  const scope = ending.scopes.get(cluster);
+  const end = scope.end.bind(scope);
+  scope.end = (...args) => promise.then(() => end(...args));
+  const ended = watcherOf().end(ending, "passed");
+  const beginning = watcherOf().begin(() => undefined);
+  const application = await cluster.run([process.execPath, "-e", "setInterval(() => {}, 1000)"]);
+  resolve();
+  await ended;
+  const { isRunning } = application;
+  await watcherOf().end(beginning, "passed");
+  assert.deepEqual([isRunning, application.isRunning], [true, false]);
+});
