@@ -25,8 +25,9 @@ public final class ClusterScope {
 
     /** Null if the cluster has not responded. */
     final Long id;
-    /** All scopes of a cluster share these two flags. */
+    /** All scopes of a cluster share these flags. An attached cluster is not gone when it is closed. */
     final AtomicBoolean hasRules;
+    final AtomicBoolean isClosed;
     final AtomicBoolean isGone;
     private final URI url;
 
@@ -38,6 +39,7 @@ public final class ClusterScope {
     private ClusterScope(URI url, ClusterScope parent, String kind, boolean fromStartup) {
         this.url = url;
         hasRules = parent == null ? new AtomicBoolean() : parent.hasRules;
+        isClosed = parent == null ? new AtomicBoolean() : parent.isClosed;
         isGone = parent == null ? new AtomicBoolean() : parent.isGone;
         Long begun = null;
         try {

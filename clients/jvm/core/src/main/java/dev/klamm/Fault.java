@@ -7,6 +7,7 @@ public final class Fault implements AutoCloseable {
     private final Controls controls;
     private final ClusterScope scope;
     private final long id;
+    /** The state at the rule's removal, or null. */
     private Map<String, Object> lastState;
     private boolean isChecked;
 
@@ -20,13 +21,17 @@ public final class Fault implements AutoCloseable {
         return id;
     }
 
-    /** The number of requests to which the rule has applied, in the whole cluster. */
+    /**
+     * The number of requests to which the rule has applied, in the whole cluster.
+     *
+     * @throws IllegalStateException if the cluster is closed, and this handle has not removed the rule before
+     */
     public synchronized long hits() {
-        if (lastState != null && isGone()) {
+        if (lastState != null && isClusterClosed()) {
             return Json.number(lastState, "hits");
         }
-        lastState = controls.call("wait", "fault", id, "hits", 0, "excuses", controls.excusesShownRules());
-        return Json.number(lastState, "hits");
+        boolean excuses = controls.excusesShownRules();
+        return Json.number(controls.call("wait", "fault", id, "hits", 0, "excuses", excuses), "hits");
     }
 
     /** Waits until the rule has applied at least so often. */
@@ -36,7 +41,9 @@ public final class Fault implements AutoCloseable {
 
     /** Removes the rule, and releases what it holds. */
     public synchronized void clear() {
-        remove(false);
+        if (!isClusterClosed()) {
+            remove(false);
+        }
     }
 
     /**
@@ -45,7 +52,7 @@ public final class Fault implements AutoCloseable {
      */
     @Override
     public synchronized void close() {
-        if (isChecked || isGone()) { // the cluster has checked it before it stopped
+        if (isChecked || isClusterClosed()) { // the cluster's close has checked it
             return;
         }
         isChecked = true;
@@ -61,7 +68,7 @@ public final class Fault implements AutoCloseable {
         lastState = Json.objects(controls.call("clear", "id", id, "is_judged", isJudged).get("rules")).get(0);
     }
 
-    private boolean isGone() {
-        return scope != null && scope.isGone.get();
+    private boolean isClusterClosed() {
+        return scope != null && scope.isClosed.get();
     }
 }

@@ -357,6 +357,7 @@ public class Klamm extends Controls implements AutoCloseable {
     private synchronized void stopHost() {
         if (host != null) {
             RUNNING.remove(this);
+            ownScope.isClosed.set(true);
             ownScope.isGone.set(!(host instanceof Attachment)); // a test that fails can still end its outage
             host.stop();
             host = null;

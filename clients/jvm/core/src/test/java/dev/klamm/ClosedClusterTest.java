@@ -1,6 +1,8 @@
 package dev.klamm;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import dev.klamm.ClusterScope.Outcome;
 import java.util.List;
@@ -16,5 +18,22 @@ class ClosedClusterTest {
             test = attached.scope();
         }
         assertEquals(List.of(), test.end(Outcome.PASSED, false, false).warnings());
+    }
+
+    @Test
+    void aHandleEndsQuietlyAndHasNoStaleHits() {
+        try (Klamm owner = Klamm.start()) {
+            for (Klamm klamm : List.of(Klamm.attach(owner.controlUrl()), owner)) {
+                Fault cleared = klamm.fault(Rule.count().optional());
+                Fault open = klamm.fault(Rule.count().optional());
+                cleared.clear();
+                open.hits();
+                klamm.close();
+                assertEquals(0, cleared.hits());
+                assertThrows(IllegalStateException.class, open::hits);
+                assertDoesNotThrow(open::clear);
+                assertDoesNotThrow(open::close);
+            }
+        }
     }
 }
