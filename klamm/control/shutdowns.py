@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from klamm.runtime.steps import Work
 
 _JUDGED_MAX: Final = 50_000
-"""How many characters before and after the stop the control judges in one step of the event loop."""
+"""How many of the last characters the control judges in full. It blocks the event loop while it does so."""
 CLEAN_STATUSES: Final = frozenset({0, 143, 15, 241, 130, 254})
 """Success, and SIGTERM or SIGINT as a shell, `sys.exit(signum)` or a wrapper's `sys.exit(child.wait())` reports it."""
 _FATAL_STATUSES: Final = frozenset({*range(132, 140), 0xC0000005, 0xC0000409})
@@ -73,9 +73,8 @@ async def judge_shutdown(
 ) -> results.Shutdown:
     from klamm.control.requests.listing import run_in_turns
 
-    before, after = before or "", after or ""
-    uncaught = await run_in_turns(call.cluster.clock, _first_uncaught_error(before + after))
-    before, after = f"{uncaught}\n{before[-_JUDGED_MAX:]}", after[-_JUDGED_MAX:]
+    before = await run_in_turns(call.cluster.clock, _shortened(before or ""))
+    after = await run_in_turns(call.cluster.clock, _shortened(after or ""))
     finding = judge_command(status, stop_status, before, after, left_group or "", option)
     return {"has_failed": bool(finding and finding.kind.stops), "reason": finding.text if finding else ""}
 
@@ -96,12 +95,26 @@ def judge_command(
     return Finding(Kind.DOUBTFUL_SHUTDOWN, redact(doubt[:2000])[:1000]) if doubt else None
 
 
-def _first_uncaught_error(output: str) -> Work[str]:
-    for line in output.split("\n"):
-        if _is_uncaught_error(line[:_JUDGED_MAX]):
-            return line[:_JUDGED_MAX]
+def _shortened(output: str) -> Work[str]:
+    """Return the output's end, preceded by as much of the earlier evidence, and by the first uncaught error."""
+    kept: list[str] = []
+    uncaught: list[str] = []
+    size = 0
+    for whole in reversed(output.split("\n")):
+        line = whole[:_JUDGED_MAX]
+        if size < _JUDGED_MAX or (size < 2 * _JUDGED_MAX and _is_evidence(line)):
+            kept.append(line)
+            size += len(line) + 1
+        elif _is_uncaught_error(line):
+            uncaught = [line]
         yield
-    return ""
+    return "\n".join(uncaught + kept[::-1])
+
+
+def _is_evidence(line: str) -> bool:
+    is_marked = any(mark.search(line) for mark in (_STOP, _ONLY_STOP, _CRASH, _UNCAUGHT))
+    # Python's frame counts as a trace only if the exception's line follows.
+    return is_marked or _ends_in_error(line) or bool(_TRACE.match(f"\n{line}\nError"))
 
 
 def _is_uncaught_error(line: str) -> bool:
