@@ -121,7 +121,7 @@ def test_a_dry_run_and_help_keep_an_unusable_environment(checkout, marker, targe
 def test_help_lists_every_target_that_has_a_comment(checkout):
     lines = make(checkout, target="help").stdout.splitlines()
     listed = dict(line.split(maxsplit=1) for line in lines)
-    assert listed["run"] == "a broker on 127.0.0.1:9092 with its data in ./data"
+    assert listed["run"] == "a broker on 127.0.0.1:9092, or on PORT=N, with its data in ./data"
     assert len(listed) == (ROOT / "Makefile").read_text().count(" ## ") - 2  # the recipe of `help` has it twice
 
 

@@ -77,6 +77,7 @@ def respond(steps: Scope, call: RestCall) -> Work[Response]:
         call.warn(text)
     # The ends are listed last, because `from=-3` may count back from a record that has only just arrived.
     ends = None if query.follows else (yield from call.cluster.run(list_stable_ends(partitions)))
+    hidden_ends = {each: end for each, end in hidden_ends.items() if positions[each] < end}
     if ends is not None and not is_decided_later and (gap := hidden_records_warning(ends, hidden_ends)):
         call.refuse_gap(gap)
     span = _Span(positions, ends, hidden_ends if is_decided_later else {})

@@ -227,7 +227,7 @@ class Judge:
             if meant.kind in ("offset", "time") and meant.form != "age" and not meant.is_near_miss:
                 start = f"{meant.kind}:{meant.text.lstrip('@')}"
                 body = {"topic": self.name, "to": self.name, "start": start, "partitioner": "same", "dry_run": True}
-                sent = self._console().post("records/copy", **body)["records"]
+                sent = self._console().post("records/copy", **body, allow=["incomplete"])["records"]
                 self._compare("console copy", meant, Outcome(sent, False), len(self.read_from(meant, self.records)))
 
     # -- routes that move a group

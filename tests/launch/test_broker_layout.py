@@ -30,7 +30,7 @@ def test_brokers_from_0_keep_their_listeners_after_a_restart(brokers, controller
     layout = {"brokers": brokers, "controllers": controllers, "first_node_id": 0, "listeners": listeners}
     with running(as_processes, settings=settings, topics=[f"orders:1:{brokers}"], **layout) as cluster:
         servers = cluster.ready()["bootstrap_servers"]
-        cluster.control("node", {"id": 0, "do": "restart"})
+        cluster.run_control("node", {"id": 0, "do": "restart"})
         assert cluster.ready()["bootstrap_servers"] == servers
         login = {"sasl.mechanism": "PLAIN", "sasl.username": "ann", "sasl.password": "tea"}
         admin = AdminClient({"bootstrap.servers": servers, "security.protocol": "SASL_PLAINTEXT", **login})

@@ -469,7 +469,8 @@ class TestReading:
         producer = await end(True)
         await append(0, b'"open"')
         await served.produce("orders", b'"plain"')
-        assert [row["value"] for row in await read(served)] == ["committed"]
+        assert [row["value"] for row in await read(served, "allow=incomplete")] == ["committed"]
+        assert await read(served, "from=latest&timeout_ms=1") == [], "the open transaction hides nothing that is wanted"
         for start, step in (("oldest", 1), ("newest", -1)):
             response = await served.http("GET", f"/api/records?topic=orders&start={start}", service="console")
             marks = [row.get("transaction") for row in json.loads(response.body)["records"]]
