@@ -2,6 +2,8 @@
 
 import json
 import random
+import subprocess
+import sys
 from functools import partial
 from itertools import pairwise
 
@@ -210,3 +212,17 @@ def test_the_brokers_can_come_from_the_command_config(cluster, tmp_path, monkeyp
     (tmp_path / "client").write_text(line.format(cluster.bootstrap_servers))
     assert klamm("produce", "t", "--command-config", str(tmp_path / "client"), stdin="1").status == 0
     assert values_in(cluster) == [b"1"]
+
+
+def test_a_refusal_that_needs_a_schema_id_names_the_registered_schema(tmp_path):
+    (tmp_path / "v.avsc").write_text('"int"')
+    with Cluster(registry=True) as own:
+        options = "-b", own.bootstrap_servers, "-r", own.registry_url
+        produce = "produce", "t", "--value-schema", str(tmp_path / "v.avsc"), *options
+        assert klamm(*produce, stdin="7").status == 0
+        (tmp_path / "dump").write_text(klamm("consume", "t", "-e", "--json", *options).out)
+        with (tmp_path / "dump").open() as dump:
+            done = subprocess.run(
+                [sys.executable, "-m", "klamm", *produce, "--json"], stdin=dump, capture_output=True, text=True
+            )
+    assert "--allow own-records" in done.stderr and "the schema for t-value is registered" in done.stderr

@@ -41,7 +41,7 @@ from klamm.client.key_placement import AUTO, PARTITIONERS, SAME, find_placement
 from klamm.client.partitioners import HASHES
 from klamm.client.producing import Producer
 from klamm.client.routing import NoSuchPartition, find_topic
-from klamm.findings import Kind
+from klamm.findings import Kind, Refusal
 from klamm.kproto.compression import NAMES
 from klamm.kproto.errors import KafkaError
 from klamm.record_tools.number_sets import ENDLESS, EVERY_NUMBER, NumberSet
@@ -307,7 +307,12 @@ class _Load:
         if parts := self._parser.unregistered_parts:
             self._parser.register_files()
             if "key" in parts or reading.check.records.first_own:  # these checks need the bytes with the real ids
-                return self._judge_file(reread)
+                try:
+                    return self._judge_file(reread)
+                except Refusal:
+                    subjects = " and ".join(f"{self._args.topic}-{part}" for part in parts)
+                    report(f"the schema for {subjects} is registered, because this check needs its id")
+                    raise
         if self._defaults is not None:
             expected_count = self._count
             has_settings = self._create_topic(reading)
