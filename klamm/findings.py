@@ -83,7 +83,7 @@ class Kind(Enum):
     PARTIAL_COMMIT = _WARNS, "`end_transaction` has committed for a producer that is still connected."
     LOST_REPLICAS = _HINTS, "`pause` or `isolate` leaves a partition without a leader, or too few in-sync replicas."
     ENDED_FAILURE = _HINTS, "`reset` or `restore` has ended a failure that was set up outside the test."
-    NOT_RECOVERED = _HINTS, "The end of a test could not undo one of its failures."
+    NOT_RECOVERED = _HINTS, "The end of a test could not run its checks, or undo one of its failures."
     UNCLEAN_STOP = _WARNS, "A node did not stop in time, and was killed."
 
     # Applications and test runners

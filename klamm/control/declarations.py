@@ -103,11 +103,16 @@ class Effect(Enum):
     """What a control does to the cluster, where other code has to allow for that."""
 
     WRITE = auto()
+    END_TRANSACTION = auto()
+    SEEK = auto()
     DELETE_RECORDS = auto()
     COMPACT = auto()
     EXPEL = auto()
     REBALANCE = auto()
     EXPIRE_TOKENS = auto()
+    MOVE = auto()
+    ADVANCE = auto()
+    OUTAGE = auto()
     START_NODES = auto()
     ADD_RULE = auto()
     UNDO = auto()
@@ -143,6 +148,10 @@ class Declaration(NamedTuple):
     works_in_forks: bool = False
     flags: tuple[str, ...] = ()
     """The boolean arguments that only `Cluster` and the packages pass. The implementation explains them."""
+    counters: tuple[str, ...] = ()
+    """Like `flags`, but whole numbers."""
+    kafka_lacks: str = ""
+    """Why it does not work with Apache Kafka as the engine."""
 
     @property
     def name(self) -> str:
@@ -375,7 +384,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topic_data.transactions", "transactional_id", is_cancellable=False)
+    @control("topic_data.transactions", "transactional_id", is_cancellable=False, effect=Effect.END_TRANSACTION)
     def end_transaction(
         self, transactional_id: str, *, commit: bool = True, timeout: Duration | None = None
     ) -> results.EndedTransaction:
@@ -395,7 +404,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topic_data.positions", "group")
+    @control("topic_data.positions", "group", effect=Effect.SEEK)
     def seek(
         self,
         group: str,
@@ -520,7 +529,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topic_data.absence", "topic", listing="never", flags=("has_matched",))
+    @control("topic_data.absence", "topic", listing="never")
     def recheck(self, topic: str | None = None, *, timeout: Duration | None = None) -> results.Rechecked:
         """Repeat the checks for absence, and warn if one has returned too early.
 
@@ -566,7 +575,7 @@ class Controls(ABC, Generic[FaultHandle]):
         listing="if it fails",
         awaits=_awaits_records,
         is_explained=True,
-        flags=("checks_absence",),
+        counters=("cursor", "matched"),
     )
     def records(
         self,
@@ -609,7 +618,9 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("topic_data.settlements", "group")
+    @control(
+        "topic_data.settlements", "group", kafka_lacks="it does not show how a share group has settled each record"
+    )
     def settlements(
         self, group: str, topic: str | None = None, *, timeout: Duration | None = None
     ) -> results.Settlements:
@@ -661,7 +672,9 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.groups", "group", listing="if it fails")
+    @control(
+        "disruptions.groups", "group", listing="if it fails", kafka_lacks="it does not show the history of a group"
+    )
     def events(
         self, group: str | None = None, *, unasked_since: Instant | None = None, timeout: Duration | None = None
     ) -> list[results.GroupEvent]:
@@ -776,7 +789,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.groups", "group", effect=Effect.REBALANCE)
+    @control("disruptions.groups", "group", effect=Effect.REBALANCE, kafka_lacks="it has no request for that")
     def rebalance(self, group: str, *, timeout: Duration | None = None) -> results.Rebalanced:
         """Rebalance a group, and wait until it is stable again.
 
@@ -791,7 +804,14 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.compaction", "topic", is_cancellable=False, deletes=True, effect=Effect.COMPACT)
+    @control(
+        "disruptions.compaction",
+        "topic",
+        is_cancellable=False,
+        deletes=True,
+        effect=Effect.COMPACT,
+        kafka_lacks="its cleaner takes no orders",
+    )
     def compact(self, topic: str, *, timeout: Duration | None = None) -> results.Compacted:
         """Compact a topic now, including its active segments.
 
@@ -804,7 +824,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.leaders", "topic")
+    @control("disruptions.leaders", "topic", effect=Effect.MOVE)
     def move(
         self,
         topic: str | None = None,
@@ -866,7 +886,11 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.certificates", is_cancellable=False)
+    @control(
+        "disruptions.certificates",
+        is_cancellable=False,
+        kafka_lacks="its brokers do not reload their key store by themselves",
+    )
     def rotate_certificates(self, *, expired: bool = False, timeout: Duration | None = None) -> results.Certificate:
         """Make the brokers present a new certificate to new connections.
 
@@ -882,7 +906,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.nodes", is_cancellable=False)
+    @control("disruptions.nodes", is_cancellable=False, effect=Effect.OUTAGE)
     def outage(self, *, timeout: Duration | None = None) -> results.ChangedNodes:
         """Kill all nodes at once. They keep their data and ports.
 
@@ -902,7 +926,9 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.logins", "user")
+    @control(
+        "disruptions.logins", "user", kafka_lacks="it has no request for that; set connections.max.reauth.ms instead"
+    )
     def expire_sessions(
         self, user: str = "*", *, client_id: str = "*", timeout: Duration | None = None
     ) -> results.ExpiredSessions:
@@ -918,7 +944,12 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.logins", "user", effect=Effect.EXPIRE_TOKENS)
+    @control(
+        "disruptions.logins",
+        "user",
+        effect=Effect.EXPIRE_TOKENS,
+        kafka_lacks="it cannot revoke an OAuth token, and only its owner or a renewer may expire a delegation token",
+    )
     def expire_tokens(self, user: str = "*", *, timeout: Duration | None = None) -> results.ExpiredTokens:
         """Make the existing OAuth and delegation tokens expire now, together with their sessions.
 
@@ -933,7 +964,15 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("disruptions.advance", "by", is_exclusive=True, is_cancellable=False, deletes=True)
+    @control(
+        "disruptions.advance",
+        "by",
+        is_exclusive=True,
+        is_cancellable=False,
+        deletes=True,
+        effect=Effect.ADVANCE,
+        kafka_lacks="its clock is the real one",
+    )
     def advance(self, by: Duration, *, timeout: Duration | None = None) -> results.Advanced:
         """Make all existing state older, so that sessions, transactions, offsets and records expire.
 
@@ -948,7 +987,9 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("rollback.snapshots", is_exclusive=True, effect=Effect.SNAPSHOT)
+    @control(
+        "rollback.snapshots", is_exclusive=True, effect=Effect.SNAPSHOT, kafka_lacks="its state cannot be put back"
+    )
     def snapshot(self, *, timeout: Duration | None = None) -> results.SnapshotId:
         """Save the state of the cluster for `restore`.
 
@@ -960,7 +1001,15 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("rollback.snapshots", "id", is_exclusive=True, is_cancellable=False, deletes=True, effect=Effect.RESTORE)
+    @control(
+        "rollback.snapshots",
+        "id",
+        is_exclusive=True,
+        is_cancellable=False,
+        deletes=True,
+        effect=Effect.RESTORE,
+        kafka_lacks="its state cannot be put back",
+    )
     def restore(self, id: results.SnapshotId | int, *, timeout: Duration | None = 120) -> results.Restored:
         """Return to a snapshot, and delete everything that was written since.
 

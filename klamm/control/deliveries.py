@@ -37,7 +37,7 @@ class Delivery(NamedTuple):
 
     `group` is that of a share fetch, or the one whose coordinator the connection has looked up, or None. `first` is the
     lowest offset that it was sent. `end` is the partition's readable end at its last fetch. That is an upper bound,
-    because a response stops at its size limit.
+    because a response stops at its size limit. `topic_id` is empty if Kafka's proxy has not learned it.
     """
 
     client_id: ClientId
@@ -46,6 +46,7 @@ class Delivery(NamedTuple):
     first: int
     end: int
     time_s: float
+    topic_id: bytes = b""
 
 
 class Reads(NamedTuple):
@@ -78,6 +79,17 @@ class Reads(NamedTuple):
 
         return self._replace(deliveries=list(filter(is_own, self.deliveries)))
 
+    def of_current_topics(self, topic_ids: Mapping[str, bytes]) -> Reads:
+        """Empty the rows of deleted topics, because a new topic of that name begins at offset 0 again.
+
+        These rows stay, because they prove that their readers have got some record.
+        """
+        rows = [
+            each if each.topic_id in (b"", topic_ids.get(each.partition[0])) else each._replace(first=0, end=0)
+            for each in self.deliveries
+        ]
+        return self._replace(deliveries=rows)
+
     def reaching(self, offsets: Mapping[TopicPartition, int]) -> set[TopicPartition]:
         """Return the partitions in which someone has been sent a record at or after the given offset."""
         return {each.partition for each in self.deliveries if offsets.get(each.partition, each.end) < each.end}
@@ -87,7 +99,7 @@ def merged(parts: Iterable[Reads]) -> Reads:
     whole, rows = Reads([], {}, set(), set()), dict[object, Delivery]()
     for part in parts:
         for each in part.deliveries:
-            known = rows.get(key := (each.client_id, each.group, each.partition), each)
+            known = rows.get(key := (each.client_id, each.group, each.partition, each.topic_id), each)
             first, end, time_s = min(known.first, each.first), max(known.end, each.end), max(known.time_s, each.time_s)
             rows[key] = each._replace(first=first, end=end, time_s=time_s)
         for name, time_s in part.named_s.items():
@@ -113,14 +125,22 @@ class DeliveryTable:
         self.clear()
 
     def clear(self) -> None:
-        self._rows: dict[tuple[ClientId, str | None, str, int], _Row] = {}
+        self._rows: dict[tuple[ClientId, str | None, str, bytes, int], _Row] = {}
         self._reads = Reads([], {}, set(), set())
 
     def add(
-        self, connection: Hashable, client_id: ClientId, topic: str, index: int, first: int, end: int, group: str = ""
+        self,
+        connection: Hashable,
+        client_id: ClientId,
+        topic: str,
+        topic_id: bytes,
+        index: int,
+        first: int,
+        end: int,
+        group: str = "",
     ) -> None:
         """Count the records of a fetch. This is on the path of every Fetch in a test cluster."""
-        row = self._rows.get(key := (client_id, group or self._groups.get(connection), topic, index))
+        row = self._rows.get(key := (client_id, group or self._groups.get(connection), topic, topic_id, index))
         if row is None:
             if self._has_room():
                 self._rows[key] = _Row(first, end)
@@ -138,9 +158,11 @@ class DeliveryTable:
         if api_key == apis.SHARE_FETCH:
             for topic in response.responses:
                 for row in topic.partitions:
-                    if row.acquired_records and (name := name_of(bytes(topic.topic_id))):
+                    if row.acquired_records and (name := name_of(topic_id := bytes(topic.topic_id))):
                         first, last = row.acquired_records[0].first_offset, row.acquired_records[-1].last_offset
-                        self.add(None, client_id, name, row.partition_index, first, last + 1, request.group_id)
+                        self.add(
+                            None, client_id, name, topic_id, row.partition_index, first, last + 1, request.group_id
+                        )
         elif is_service(client_id) or not self._has_room():
             return
         elif api_key == apis.LIST_OFFSETS:
@@ -154,17 +176,11 @@ class DeliveryTable:
                 if api_key != apis.FIND_COORDINATOR:
                     self._reads.consumers.add((client_id, group_id))
 
-    def forget_offsets(self, topic: str) -> None:
-        """Empty the rows of a deleted topic. They stay, because they prove that their readers have got some record."""
-        for (_, _, name, _), row in self._rows.items():
-            if name == topic:
-                row.first = row.end = 0
-
     def reads(self) -> Reads:
         """Return a copy, without the reads of klamm's own nodes and services."""
         rows = [
-            Delivery(client_id, group, (topic, index), row.first, row.end, row.time_s)
-            for (client_id, group, topic, index), row in self._rows.items()
+            Delivery(client_id, group, (topic, index), row.first, row.end, row.time_s, topic_id)
+            for (client_id, group, topic, topic_id, index), row in self._rows.items()
             if not is_service(client_id)
         ]
         return merged([self._reads._replace(deliveries=rows)])

@@ -72,7 +72,8 @@ async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[
         )
     call = _new_call(cluster, given, default_timeout_s(name, cluster.slowness))
     flags = {flag: given.pop(flag) is True for flag in control.flags if flag in given}
-    checked = checked_arguments(name, control.parameters, given) | flags
+    counters = {key: whole_number(key, given.pop(key)) for key in control.counters if key in given}
+    checked = checked_arguments(name, control.parameters, given) | flags | counters
     call.findings += judge_units(name, control.parameters, arguments)
     began_ms = cluster.clock.time_ms() + 1  # rounded up, because a test may begin and wait within one millisecond
     is_listed_after = control.listing == "after" and control.is_wait(given)

@@ -19,7 +19,7 @@ from klamm.control.declarations import CONTROLS
 from klamm.control.dispatch import describe, run_control
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, WARNINGS_HEADER, ControlError, Warned
 from klamm.control.node_context import per_engine
-from klamm.control.results import Record, RequestLog
+from klamm.control.results import Record, RecordPage, RequestLog
 from klamm.control.runner_declarations import RUNNER_CONTROLS
 from klamm.http.cors import OriginPolicy
 from klamm.http.message import Handler, Request, Response, pipeline
@@ -147,6 +147,9 @@ class ControlPort:
     async def _response(self, result: Any) -> Response:
         if isinstance(result, list) and result and isinstance(result[0], tuple):  # records
             return await self._array(map(_record_json, result))
+        if isinstance(result, RecordPage):
+            head = f'{{"cursor": {result.cursor}, "is_first": {json.dumps(result.is_first)}, "records": '
+            return await self._array(map(_record_json, result.records), head.encode(), b"}")
         if isinstance(result, RequestLog):
             around = b'{"dropped": %d, "requests": ' % result.dropped, b"}"
             return await self._array((json.dumps(each).encode() for each in result), *around)

@@ -1,4 +1,4 @@
-"""The results of controls. Apart from `Record` and `RequestLog`, they are dictionaries like the JSON over HTTP."""
+"""The results of controls. Apart from records and `RequestLog`, they are dictionaries like the JSON over HTTP."""
 
 from __future__ import annotations
 
@@ -17,6 +17,14 @@ class Record(NamedTuple):
     key: bytes | None
     value: bytes | None
     headers: tuple[tuple[str, bytes | None], ...]
+
+
+class RecordPage(NamedTuple):
+    """The next records for a test's predicate. Unless `is_first`, they follow the previous page of the same topic."""
+
+    records: list[Any]
+    cursor: int
+    is_first: bool
 
 
 class Deletion(TypedDict):

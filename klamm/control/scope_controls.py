@@ -57,7 +57,9 @@ async def end_scope(call: ControlCall, *, outcome: Outcome, keep_rules: bool, ke
         raise ControlError(BAD_ARGUMENT, "end_scope needs the argument scope, from begin_scope")
     if outcome == "failed":  # while the rules still hold requests
         await _keep_report(call)
-    await judge_rules(call, keep_rules=keep_rules and outcome == "passed")
+    keep_rules = keep_rules and outcome == "passed"
+    if not (keep_rules and call.scope.kind == "fixture"):  # such rules may be meant for later tests
+        await judge_rules(call, keep_rules=keep_rules)
     if outcome == "passed" and any(each.kind.stops for each in call.findings):
         outcome = "failed"
         await _keep_report(call)
@@ -87,10 +89,10 @@ async def judge_rules(
 ) -> None:
     """Find the unused rules of the call's scope, and remove them. Without `keep_rules`, remove the others too.
 
-    A fixture that keeps its rules leaves them unjudged, because they may be meant for later tests. `postponed` has the
-    ids of rules that a `with` block will judge. `only_warns` is for the rules of a passed test's teardown.
+    `postponed` has the ids of rules that a `with` block will judge. `only_warns` is for the rules of a shared fixture,
+    and of a passed test's teardown.
     """
-    if _has_rules(call) and not (keep_rules and call.scope.kind == "fixture"):
+    if _has_rules(call):
         from klamm.control.disruptions.rule_checks import settle_rules
 
         await settle_rules(call, removes_all=not keep_rules, postponed=postponed, only_warns=only_warns)

@@ -40,11 +40,7 @@ class AbsenceCheck(NamedTuple):
     found: int
     topic_id: bytes
     positions: Mapping[TopicPartition, int]
-    has_predicate: bool = False
-    """Whether the test has applied its own predicate to `found` records, so that any further one may match."""
     time_ms: int = 0
-    replaced: AbsenceCheck | None = None
-    """The previous check of a predicate on this topic, which counts again if this predicate finds a record."""
 
 
 class Scope:

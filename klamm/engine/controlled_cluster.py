@@ -25,19 +25,6 @@ if TYPE_CHECKING:
     from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work
 
-UNSUPPORTED: Final = {
-    "advance": "its clock is the real one",
-    "snapshot": "its state cannot be put back",
-    "restore": "its state cannot be put back",
-    "compact": "its cleaner takes no orders",
-    "rebalance": "it has no request for that",
-    "events": "it does not show the history of a group",
-    "settlements": "it does not show how a share group has settled each record",
-    "rotate_certificates": "its brokers do not reload their key store by themselves",
-    "expire_sessions": "it has no request for that; set connections.max.reauth.ms instead",
-    "expire_tokens": "it cannot revoke an OAuth token, and only its owner or a renewer may expire a delegation token",
-}
-"""Maps each control that does not work with Kafka to the reason, for the error message."""
 _MARK: Final = {quotas.CLIENT_ID: "klamm-node-settle"}
 _RATE: Final = "producer_byte_rate"
 
@@ -67,8 +54,8 @@ class ControlledKafka(ControlledCluster):
             node.controlled = self
 
     def check_offered(self, control: Declaration) -> None:
-        if reason := UNSUPPORTED.get(control.name):
-            self.require_klamm(control.name, reason)
+        if control.kafka_lacks:
+            self.require_klamm(control.name, control.kafka_lacks)
         if control.effect is Effect.ADD_RULE and self.is_encrypted:
             raise ControlError(NOT_OFFERED, NO_FAULTS_IN_TLS)
 

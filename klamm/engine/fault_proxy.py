@@ -232,12 +232,13 @@ class FaultProxy:
         request: Any = exchange.request()
         for topic in response.responses:
             name = topic.topic or self._names.name(topic.topic_id)
+            topic_id = self._names.latest_id(name) if topic.topic else bytes(topic.topic_id)
             for row in topic.partitions:
                 # A session's request can omit the offset, so the first batch has to tell where the records begin.
                 if (header := next(complete_headers(row.records or b""), None)) is not None:
                     end = row.last_stable_offset if request.isolation_level else row.high_watermark
                     index, first = row.partition_index, header.base_offset
-                    self.consumers.deliveries.add(link.id, exchange.client_id, name, index, first, end)
+                    self.consumers.deliveries.add(link.id, exchange.client_id, name, topic_id, index, first, end)
 
     def _check_commit(self, link: WatchedLink, exchange: Exchange, request: Any) -> None:
         """Make the proxy reject the commit of a fenced member, instead of applying any other fault rule."""

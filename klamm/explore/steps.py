@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 from typing import TYPE_CHECKING, Final, Literal
 
+from klamm.control.declarations import Effect
 from klamm.control.tracking.timeline import Entry, Event
 from klamm.explore import decisive
 from klamm.explore.behaviour import COMMITS, FETCHES, is_changelog
@@ -31,12 +32,12 @@ Lane = Literal["input", "application", "dependency", "output"]
 _STEPS_MAX: Final = 300
 _SLOW_MS: Final = 1000
 """A response that takes longer than this has been held up by a fault."""
-_OWN_CONTROLS: Final = ("offsets", "records", "wait", "fault", "clear", "outage", "move")
-"""The controls with which a run only watches or prepares its fault, and those for which it adds its own event."""
+_OWN_EFFECTS: Final = (Effect.ADD_RULE, Effect.UNDO, Effect.OUTAGE, Effect.MOVE)
+"""What a run does only to prepare its fault, or adds its own event for."""
 _IN_THE_LOG: Final = {
-    "compact": "klamm compacts {topic}",
-    "delete_records": "klamm deletes the records in {topic}",
-    "seek": "klamm sets the offsets of group {group} in {topic}",
+    Effect.COMPACT: "klamm compacts {topic}",
+    Effect.DELETE_RECORDS: "klamm deletes the records in {topic}",
+    Effect.SEEK: "klamm sets the offsets of group {group} in {topic}",
 }
 _REQUESTS: Final[dict[str, tuple[str, Lane]]] = {
     "Produce": ("write", "output"),
@@ -152,7 +153,7 @@ def _entry_steps(run: Run, verdict: Verdict) -> Iterator[Step]:
     for entry in timeline_of(run.cluster):
         is_late = entry.time > judged_ms
         if entry.kind == "control":
-            if not entry.has_failed and entry.control not in _OWN_CONTROLS:
+            if not (entry.has_failed or entry.is_explained or entry.effect in _OWN_EFFECTS):
                 yield _control_step(entry, is_cleanup=is_stopped or is_late)
         elif entry.kind == "fault":
             if entry.rule_id in rules:
@@ -181,34 +182,34 @@ def _error_in(lines: Sequence[str]) -> str:
 def _control_step(entry: Entry, *, is_cleanup: bool) -> Step:
     """Describe a control in words. With `is_cleanup`, it only removes what a process has left behind."""
     arguments = {name: value for name, value in entry.arguments if value != "null" and name != "timeout"}
-    match entry.control:
-        case "produce" if arguments.get("key") == ODD_KEY:
+    match entry.effect:
+        case Effect.WRITE if arguments.get("key") == ODD_KEY:
             what = "a record without a value"
             if "values" in arguments:
                 what = "records with an odd or missing field"
             elif "value" in arguments:
                 what = "an unparsable record"
             return Step(entry.time, f"klamm writes {what} to {entry.topic}", "input", is_fault=True)
-        case "produce" if "transaction" in arguments:
+        case Effect.WRITE if "transaction" in arguments:
             return Step(entry.time, f"records arrive in {entry.topic}, in a transaction", "input", is_fault=True)
-        case "produce":  # under pytest, the test itself may write them
+        case Effect.WRITE:  # under pytest, the test itself may write them
             return Step(entry.time, f"records arrive in {entry.topic}", "input")
-        case "end_transaction" if is_cleanup and arguments.get("commit") == "false":
+        case Effect.END_TRANSACTION if is_cleanup and arguments.get("commit") == "false":
             return Step(entry.time, "klamm aborts any open transaction", is_routine=True)
-        case "end_transaction":
+        case Effect.END_TRANSACTION:
             is_abort = arguments.get("commit") == "false"
             text = f"that transaction is {'aborted' if is_abort else 'committed'}"
             return Step(entry.time, text, "input", is_fault=is_abort)
-        case "expel":
+        case Effect.EXPEL:
             text = f"klamm removes the members of group {entry.group}"
             return Step(entry.time, text, is_fault=not is_cleanup, is_routine=is_cleanup)
-        case "advance" if "by" in arguments:
+        case Effect.ADVANCE if "by" in arguments:
             return Step(entry.time, f"the cluster's clock advances by {arguments['by']}", is_routine=True)
-        case "end_outage":
+        case Effect.START_NODES if "do" not in arguments:
             return Step(entry.time, "klamm starts the broker again", is_fault=True)
-        case control if control in _IN_THE_LOG:
-            text = _IN_THE_LOG[control].format(topic=entry.topic or "all topics", group=entry.group)
-            return Step(entry.time, text, "input", is_fault=control != "seek")
+        case effect if effect in _IN_THE_LOG:
+            text = _IN_THE_LOG[effect].format(topic=entry.topic or "all topics", group=entry.group)
+            return Step(entry.time, text, "input", is_fault=effect is not Effect.SEEK)
     return Step(entry.time, entry._replace(arguments=tuple(arguments.items())).text, is_routine=True)
 
 

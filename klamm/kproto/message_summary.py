@@ -41,6 +41,7 @@ class TopicNames:
 
     def __init__(self) -> None:
         self._names: dict[bytes, str] = {}
+        self._ids: dict[str, bytes] = {}
 
     def known(self) -> dict[bytes, str]:
         """Return a copy of the names, by topic id."""
@@ -52,6 +53,11 @@ class TopicNames:
             topic_id, name = getattr(topic, "topic_id", ZERO_UUID), getattr(topic, "name", None)
             if name and topic_id != ZERO_UUID:
                 self._names[bytes(topic_id)] = name
+                self._ids[name] = bytes(topic_id)
+
+    def latest_id(self, name: str) -> bytes:
+        """Return the id that a topic had when a response last named it, or b""."""
+        return self._ids.get(name, b"")
 
     def name(self, topic_id: bytes) -> str:
         return self._names.get(bytes(topic_id)) or uuid_text(topic_id)

@@ -21,7 +21,7 @@ from klamm.launch.spec import setting_texts
 from klamm.testing import forks
 from klamm.testing.doubts import warn
 from klamm.testing.faults import Fault
-from klamm.testing.nodes import TIMEOUT_S, real_files, skip
+from klamm.testing.nodes import real_files, skip
 from klamm.testing.threads import is_in_event_loop
 
 if TYPE_CHECKING:
@@ -90,11 +90,9 @@ def call_watched(cluster: Cluster, control: Declaration, arguments: Mapping[str,
             given[f"{part}_schema"] = _register_file(cluster, subject, os.fspath(path), given.get("timeout"))
     run = partial(send, cluster, control.name, **given)
     if callable(given.get("where")) and "where" in control.method.__annotations__:
-        from klamm.control.dispatch import TIMEOUT_S as DEFAULT_S
         from klamm.testing.record_waits import matching_records
 
-        default_s = DEFAULT_S if cluster.engine == "klamm" else TIMEOUT_S
-        run = partial(matching_records, partial(send, cluster), given, default_s)
+        run = partial(matching_records, partial(send, cluster, control.name), given)
     for watcher in testing.hook.watchers if control.rolls_back and os.getpid() == cluster._owner else ():
         watcher.resetting(cluster)
     if cluster._supervisor is not None and control.is_wait(given):

@@ -41,12 +41,14 @@ class _Scope(dict["Cluster", int]):
 
     def run(self, cluster: Cluster, step: Implementation, **arguments: Any) -> list[Finding]:
         """Run a step of the scope's end in a cluster, and return its findings."""
+        from klamm.findings import Finding, Kind
         from klamm.testing.calls import send_unlisted
 
-        with contextlib.suppress(testing.ClusterError):  # it has stopped or hangs
-            if cluster in self:
-                return send_unlisted(cluster, step, scope=self[cluster], **arguments).findings
-        return []
+        try:
+            return send_unlisted(cluster, step, scope=self[cluster], **arguments).findings if cluster in self else []
+        except testing.ClusterError as error:
+            del self[cluster]  # the further steps would fail too, each after its timeout
+            return [Finding(Kind.NOT_RECOVERED, f"cannot check the test's end, or undo its failures: {error}")]
 
     def judge_rules(self, cluster: Cluster, *, keep_rules: bool = True, only_warns: bool = False) -> list[Finding]:
         from klamm.control.scope_controls import judge_rules
@@ -258,7 +260,10 @@ class PytestWatcher(testing.Watcher):
         """End a fixture's scope, and detach its applications, because it can be set up again."""
         if (scope := self._fixture_scopes.pop(fixturedef, None)) is not None:
             self._entered = [each for each in self._entered if each is not scope]
-            self._keep([*scope.undo_failures(), *scope.close(has_passed=True)])
+            self._keep(scope.undo_failures())
+            for cluster in list(scope):
+                self._keep(scope.judge_rules(cluster, only_warns=True))
+            self._keep(scope.close(has_passed=True))
         for application, fixture in list(self._shared_applications.items()):
             if fixture is fixturedef:
                 self._shared_applications[application] = None

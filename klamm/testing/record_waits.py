@@ -1,23 +1,15 @@
-"""Waits for the records that a test's predicate accepts. The predicate runs in the test, so this polls the cluster."""
+"""Waits for the records that a test's predicate accepts. The predicate runs in the test, on pages of new records."""
 
 from __future__ import annotations
 
 import inspect
-import threading
 from collections.abc import Callable, Mapping
-from typing import Any, Final
+from operator import attrgetter
+from typing import Any
 
-from klamm.control.arguments import CONVERTERS, duration_ms
-from klamm.control.errors import NOT_FOUND, TIMED_OUT, ClusterError, ControlError, ControlTimeoutError
-from klamm.control.topic_data.records import shortage
-from klamm.control.tracking.timeline import ENDED_INTRO
-from klamm.control.units import doubt_about_seconds
+from klamm.control.arguments import CONVERTERS
 from klamm.findings import Kind
-from klamm.system import real_time
 from klamm.testing.doubts import warn
-from klamm.testing.threads import on_cancel
-
-_POLL_S: Final = 0.02
 
 
 def _verdict(result: object, record: Any) -> bool:
@@ -50,43 +42,16 @@ def _is_data_of(record: Any, candidate: object) -> bool:
     return False
 
 
-def matching_records(control: Callable[..., Any], arguments: Mapping[str, Any], default_timeout_s: float) -> list[Any]:
-    """Run the `records` control with a function as `where`. `control` runs a control by its name."""
+def matching_records(read: Callable[..., Any], arguments: Mapping[str, Any]) -> list[Any]:
+    """Return the records for arguments with a function as `where`. `read` runs the `records` control."""
     __tracebackhide__ = True
-    reading = dict(arguments)
-    predicate, count, timeout = reading.pop("where"), reading.pop("count", None), reading.pop("timeout", None)
+    predicate, count = arguments["where"], arguments.get("count")
     wanted: Any = 1 if count is None else CONVERTERS["int"]("count", count)
-    timeout_s = duration_ms("timeout", default_timeout_s if timeout is None else timeout) / 1000
-    if doubt := doubt_about_seconds("timeout", timeout):
-        warn(Kind.DURATION_UNIT, f"records: {doubt}")
-    if not wanted:
-        reading["checks_absence"] = True
-    deadline, cancelled = real_time.monotonic() + timeout_s, threading.Event()
-    on_cancel(cancelled.set)
-    verdicts: dict[tuple[int, int, int], bool] = {}
+    reading, cursor, matching = {**arguments, "where": None, "count": wanted}, 0, list[Any]()
     while True:
-        began, missing, records = real_time.monotonic(), "", []
-        try:
-            records = control("records", **reading, timeout=f"{timeout_s:.3f}s")
-        except ControlError as error:
-            if error.status != NOT_FOUND or not wanted:  # the application may still create the topic
-                raise
-            missing = error.message
-        for record in records:
-            if record[1:4] not in verdicts:
-                verdicts[record[1:4]] = _verdict(predicate(record), record)
-        if len(matching := [record for record in records if verdicts[record[1:4]]]) >= wanted:
-            if matching and not wanted:
-                control("recheck", topic=reading["topic"], has_matched=True)
-            return matching
-        if (now := real_time.monotonic()) >= deadline:
-            break
-        # Reading a large topic again and again must leave the application time to run.
-        if cancelled.wait(min(max(_POLL_S, now - began), deadline - now)):
-            raise ClusterError("the control was cancelled")
-    topic = reading["topic"]
-    reason = missing or shortage(topic, len(matching), wanted, (len(records), records[-1] if records else None))
-    message = f"records timed out after {timeout_s:g} s: {reason}"
-    if ended := control("note", text=message, topic=topic).get("ended"):
-        message += ENDED_INTRO + ended
-    raise ControlTimeoutError(TIMED_OUT, message, {"topic": topic, "records": len(matching)})
+        records, cursor, is_first = read(**reading, cursor=cursor, matched=len(matching))
+        if is_first:
+            matching.clear()
+        matching += [record for record in records if _verdict(predicate(record), record)]
+        if len(matching) >= wanted:
+            return sorted(matching, key=attrgetter("partition"))

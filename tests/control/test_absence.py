@@ -160,29 +160,6 @@ def test_a_later_test_gets_no_finding_for_a_check(cluster, ending):
     assert cluster.recheck() == {"checks": 0, "too_early": 0}
 
 
-@pytest.mark.parametrize(("count", "too_early"), [(0, 1), (1, 0)])
-def test_a_predicate_on_a_topic_with_other_records(cluster, count, too_early):
-    cluster.produce("orders", "invoice")
-    cluster.records("orders", where=lambda record: bool(count), count=count)
-    deliver(cluster, "orders")
-    with shown() as texts:
-        cluster.recheck()
-    assert ["with a predicate" in text for text in texts] == [True] * too_early
-
-
-@pytest.mark.parametrize(
-    ("verdicts", "too_early"), [([True], 0), ([True, True], 0), ([False, True], 1), ([True, False], 1)]
-)
-def test_a_predicate_that_has_matched_is_no_check_for_absence(cluster, verdicts, too_early):
-    cluster.produce("orders", "invoice")
-    for verdict in verdicts:
-        cluster.records("orders", where=lambda record, verdict=verdict: verdict, count=0)
-    deliver(cluster, "orders")
-    with shown() as texts:
-        cluster.recheck()
-    assert len(texts) == too_early
-
-
 def test_polling_until_a_predicate_matches_is_no_check_for_absence(cluster):
     for value in "milk", "tea":
         deliver(cluster, "orders", value)
@@ -200,13 +177,6 @@ def test_a_busy_partition_does_not_hide_a_late_record_in_another(cluster):
             producer.produce("orders-dlq", "milk", partition=0)
     with finds(Kind.EARLY_CHECK):
         cluster.recheck()
-
-
-def test_polling_with_a_predicate_leaves_one_check(cluster):
-    for _ in range(3):
-        produce(cluster, "orders", "tea")
-        cluster.records("orders", where=lambda record: False, count=0)
-    assert cluster.recheck()["checks"] == 1
 
 
 @pytest.mark.parametrize(("age_ms", "too_early"), [(60_000, 1), (-1000, 0)])

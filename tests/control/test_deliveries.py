@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import pytest
-from kafka import KafkaConsumer, TopicPartition
+from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition
 
 from compat.harness.waiting import wait_until
 from klamm.control.deliveries import Delivery, Reads
@@ -60,7 +60,8 @@ def test_reading_a_deleted_topic_does_not_count_for_its_successor(restarts):
             next(consumer)
         if restarts:
             cluster.node(1, "restart")
-        cluster.delete_topic("t")
+        with closing(KafkaAdminClient(**cluster.kafka_python_config)) as admin:
+            admin.delete_topics(["t"])
         cluster.create_topic("t")
         cluster.wait(topic="t", max_records=0)
         deliver(cluster, "t")

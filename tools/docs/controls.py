@@ -10,7 +10,6 @@ from typing import Final, get_args
 
 from klamm.control import results
 from klamm.control.declarations import CONTROLS, Declaration, FaultAction, GroupType, NodeAction, TransactionState
-from klamm.engine.controlled_cluster import UNSUPPORTED
 from tools.docs.markdown import document, paragraph, table
 
 _INTRODUCTION: Final = """\
@@ -107,7 +106,7 @@ def _control(name: str, declaration: Declaration) -> Iterator[str]:
     yield from map(paragraph, description.split("\n\n"))
     if name in _RULES:
         yield f"See its [rules and limits]({_RULES[name]})."
-    if name in UNSUPPORTED:
+    if declaration.kafka_lacks:
         yield "This control is not available [with Apache Kafka as the engine](../guides/testing-on-kafka.md)."
     yield example.replace("```python", "```py")  # CI would run a `python` block, but this one needs a cluster
     rows = []

@@ -16,7 +16,7 @@ from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
 from klamm.control.tracking.consumers import reads_of
-from klamm.control.tracking.ledger import Ledger, take_checks, withdraw_last_check
+from klamm.control.tracking.ledger import Ledger, take_checks
 from klamm.control.waiting.partitions import partitions_anywhere
 from klamm.control.waiting.record_counts import filled_twins, hint_at_other_topic
 from klamm.findings import Finding, Kind
@@ -40,14 +40,8 @@ _LAST_STEP_S: Final = 1
 _COMPARED_MAX: Final = 1000
 
 
-async def recheck(call: ControlCall, *, topic: str | None, has_matched: bool = False) -> results.Rechecked:
-    """Repeat and end the test's checks.
-
-    `has_matched` repeats nothing. It says that the test's last predicate has found a record, and so was no such check.
-    """
-    if has_matched:
-        withdraw_last_check(call.scope.heir, topic)
-        return {"checks": 0, "too_early": 0}
+async def recheck(call: ControlCall, *, topic: str | None) -> results.Rechecked:
+    """Repeat and end the test's checks."""
     repeated = await _repeat_all(call.cluster, call.cluster.scopes.related_to(call.scope), topic, call.timeout_s)
     call.findings += [each for _, findings in repeated for each in findings]
     return {"checks": len(repeated), "too_early": sum(bool(findings) for _, findings in repeated)}
@@ -162,9 +156,7 @@ def judge_late_records(check: AbsenceCheck, arrived: Sequence[results.Record]) -
     first = missed[0]
     kind = "record" if check.where is None else "matching record"
     claim = f"that topic {check.topic} has {_at_most(check.most, kind)}"
-    if check.has_predicate:
-        claim = f"of topic {check.topic} with a predicate and count=0"
-    order = "" if check.where is None and not check.has_predicate else "first "
+    order = "" if check.where is None else "first "
     return Finding(
         Kind.EARLY_CHECK,
         f"{check.control}: the check {claim} has returned too early. "

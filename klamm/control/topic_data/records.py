@@ -17,7 +17,7 @@ from klamm.control.catching_up import finders
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
-from klamm.control.results import Record
+from klamm.control.results import Record, RecordPage
 from klamm.control.scopes import AbsenceCheck
 from klamm.control.topic_data.topics import existing_partitions
 from klamm.control.tracking.ledger import add_returned, keep_check
@@ -39,6 +39,8 @@ _SURVEY_S: Final = 1.0
 """How long after the deadline the facts about an empty result may be gathered."""
 _LATE_MAX: Final = 500
 """How many offsets of a partition are read to repeat a check. A queued record is among the first, and more is slow."""
+_CURSORS_MAX: Final = 100
+"""The last cursor of a wait is never used, so the oldest ones are dropped. A wait that loses its own reads anew."""
 
 
 class _Query(NamedTuple):
@@ -59,6 +61,28 @@ class _Progress(NamedTuple):
     blind: BlindSpots | None = None
 
 
+class _Cursors:
+    """How far the latest pages have read, and when their waits began."""
+
+    def __init__(self) -> None:
+        self._kept: dict[int, tuple[_Progress, float]] = {}
+        self._last_id = 0
+
+    def resume(self, call: ControlCall, cursor: int | None) -> tuple[_Progress, float]:
+        """Return the progress at a cursor and the beginning of its wait, and shorten the call by the time since."""
+        now_ms = call.cluster.clock.monotonic_ms()
+        progress, began_ms = self._kept.pop(cursor or 0, (_Progress(), now_ms))
+        call.extend(-min((now_ms - began_ms) / 1000, call.timeout_s))
+        return progress, began_ms
+
+    def keep(self, progress: _Progress, began_ms: float) -> int:
+        self._last_id += 1
+        self._kept[self._last_id] = progress, began_ms
+        if len(self._kept) > _CURSORS_MAX:
+            del self._kept[next(iter(self._kept))]
+        return self._last_id
+
+
 async def records(
     call: ControlCall,
     *,
@@ -67,46 +91,55 @@ async def records(
     decode: Decoding,
     count: int | None,
     where: Mapping[str, Any] | None,
-    checks_absence: bool = False,
-) -> list[Record] | list[DecodedRecord]:
-    """List the records. `checks_absence` says that the test applies a predicate to them, and waits for no more."""
-    wanted = int(where is not None) if count is None else count
+    cursor: int | None = None,
+    matched: int = 0,
+) -> list[Record] | list[DecodedRecord] | RecordPage:
+    """List the records, or with `cursor` only the next page of them.
+
+    A predicate runs in the test, which asks for pages until it has accepted `count` records. It passes 0 or the last
+    page's `cursor`, and how many records it has `matched`. All pages share one timeout.
+    """
+    wanted = int(where is not None or cursor is not None) if count is None else count
     if where is not None and partition not in (None, where.get("partition", partition)):
         raise ControlError(BAD_ARGUMENT, f"no record is in both partition {partition} and {where['partition']}")
     if where is not None and partition is None:
         partition = where.get("partition")
-    query, progress, matching = _Query(topic, partition, decode, where), _Progress(), dict[int, list[Any]]()
+    query, matching = _Query(topic, partition, decode, where), dict[int, list[Any]]()
+    before, began_ms = call.cluster.singleton(_Cursors).resume(call, cursor)
+    progress, returns_page = before, cursor == 0 or (cursor is not None and call.remaining_ms > 0)
 
     async def attempt() -> list[Any]:
-        nonlocal progress
+        nonlocal progress, matched
         try:
             later, rows = await call.run_on_any_broker(_read, query, progress)
         except ControlError as error:  # the application may still create the topic
             raise NotYet(error.message) if wanted and error.status == NOT_FOUND else error from None
         if later.topic_id != progress.topic_id:
             matching.clear()
+            matched = 0
         progress = later
         for index, of_partition in rows.items():
             matching.setdefault(index, []).extend(of_partition)
-        if (total := sum(map(len, matching.values()))) < wanted:
-            reason = shortage(topic, total, wanted, None if where is None else (progress.total, progress.last))
+        total = sum(map(len, matching.values())) if cursor is None else matched
+        if total < wanted and not (returns_page and matching):
+            is_filtered = where is not None or cursor is not None
+            reason = _shortage(topic, total, wanted, progress if is_filtered else None)
             reason += await call.run_on_any_broker(held_back, list(progress.positions))
             raise NotYet(reason, {"topic": topic, "records": total})
         return [row for _, of_partition in sorted(matching.items()) for row in of_partition]
 
-    await catch_up(call, finders.of_topic(topic, partition))
+    if not cursor:
+        await catch_up(call, finders.of_topic(topic, partition))
     try:
         found = await call.retry(attempt)
     except TimeoutError:
-        miss = await _doubt_about_misses(call, query, progress, has_found=any(matching.values()))
+        miss = await _doubt_about_misses(call, query, progress, has_found=bool(cursor) or any(matching.values()))
         if miss is not None and call.missing is not None:
             call.missing = NotYet(f"{call.missing.reason}; {miss.text}", call.missing.saw)
         raise
     add_returned(call.cluster, topic, found, progress.positions if where is None else None)
-    if checks_absence or not found:
-        most = len(found)
-        check = AbsenceCheck("records", topic, partition, where, most, most, progress.topic_id, progress.positions)
-        keep_check(call, check._replace(has_predicate=bool(found)))
+    if not found:
+        keep_check(call, AbsenceCheck("records", topic, partition, where, 0, 0, progress.topic_id, progress.positions))
     if where is not None:
         from klamm.control.record_filter import doubt_about
 
@@ -115,7 +148,10 @@ async def records(
         # A wait that has ended has what it wanted, so a poison pill beside those records deserves no warning.
         if not wanted and (miss := await _doubt_about_misses(call, query, progress, has_found=bool(found))):
             call.add_finding(miss.kind, f"records: {miss.text}")
-    return found
+    if cursor is None:
+        return found
+    cursor = call.cluster.singleton(_Cursors).keep(progress, began_ms)
+    return RecordPage(found, cursor, is_first=progress.topic_id != before.topic_id)
 
 
 async def _doubt_about_misses(
@@ -148,11 +184,11 @@ def _survey(context: NodeContext, query: _Query, progress: _Progress) -> Work[Fi
     return (yield from survey.facts())
 
 
-def shortage(topic: str, count: int, wanted: int, filtered: tuple[int, Record | DecodedRecord | None] | None) -> str:
-    """Say that a topic has too few records. With a filter, `filtered` has the count of all records and the last one."""
+def _shortage(topic: str, count: int, wanted: int, filtered: _Progress | None) -> str:
+    """Say that a topic has too few records. With a filter, `filtered` says what has been compared with it."""
     if filtered is None:
         return f"topic {topic} has {count} of {wanted} committed records"
-    total, last = filtered
+    total, last = filtered.total, filtered.last
     example = "" if last is None else f"; the last one has the key {last.key!r:.80} and the value {last.value!r:.200}"
     if last is not None and last.headers:
         example += f", with the headers {', '.join(name for name, _ in last.headers):.200}"

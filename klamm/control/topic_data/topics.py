@@ -19,7 +19,6 @@ from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.names import are_siblings, suggestion
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.seed import UNUSED_TOPIC, NewTopic
-from klamm.control.tracking.consumers import forget_delivered_offsets
 from klamm.control.tracking.ledger import forget_topic
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -91,7 +90,6 @@ async def delete_topic(call: ControlCall, *, topic: str) -> results.DeletedTopic
     await call.retry(lambda: call.run_on_any_broker(_delete, topic))
     await call.wait_for_metadata()
     forget_topic(call.cluster, topic)
-    await forget_delivered_offsets(call.cluster, topic)
     return {"topic": topic}
 
 

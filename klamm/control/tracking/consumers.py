@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.control.deliveries import TABLE_APIS, DeliveryTable, Reads, merged
 from klamm.control.node_context import per_engine
 from klamm.kproto import apis
-from klamm.kproto.errors import ProtocolError
+from klamm.kproto.errors import KafkaError, ProtocolError
 
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
@@ -209,18 +209,24 @@ async def reads_of(cluster: ControlledCluster) -> Reads:
 
     ledger = cluster.singleton(Ledger)
     reads = merged([*await cluster.run_even_if_paused(_reads), ledger.saved_reads])
+    if reads.deliveries and cluster.available_brokers:
+        names = list({each.partition[0] for each in reads.deliveries})
+        reads = reads.of_current_topics(await cluster.new_call(0).run_on_any_broker(_topic_ids, names))
     has_crashed = any(not node.is_ready and node.serving.node_id not in cluster.down for node in cluster.brokers)
     is_known = not (has_crashed or cluster.unsaved_ms > ledger.reset_ms or cluster.is_encrypted)
     return reads._replace(is_complete=reads.is_complete and is_known)
 
 
-async def forget_delivered_offsets(cluster: ControlledCluster, topic: str) -> None:
-    """Keep the deliveries of a deleted topic from counting for a new topic of that name, whose offsets begin at 0."""
-    from klamm.control.tracking.ledger import Ledger
+def _topic_ids(context: NodeContext, names: list[str]) -> Work[dict[str, bytes]]:
+    """Return the ids of the topics that exist."""
 
-    saved = cluster.singleton(Ledger).saved_reads.deliveries
-    saved[:] = [each._replace(first=0, end=0) if each.partition[0] == topic else each for each in saved]
-    await cluster.run_even_if_paused(_forget_offsets, topic)
+    def look_up() -> Operation[dict[str, bytes]]:
+        from klamm.client.operation import FindLeaders
+
+        topics = yield FindLeaders(names, False)
+        return {name: topic.topic_id for name, topic in topics.items() if not isinstance(topic, KafkaError)}
+
+    return context.retrying_for(0).run(look_up())
 
 
 async def _forget(call: ControlCall) -> None:
@@ -242,10 +248,6 @@ def consumer_notes(context: NodeContext) -> ConsumerFacts:
 def _forget_subscriptions(context: NodeContext) -> None:
     consumer_notes(context).topics.clear()
     consumer_notes(context).deliveries.clear()
-
-
-def _forget_offsets(context: NodeContext, topic: str) -> None:
-    consumer_notes(context).deliveries.forget_offsets(topic)
 
 
 def _reads(context: NodeContext) -> Reads:

@@ -57,21 +57,11 @@ def keep_check(call: ControlCall, check: AbsenceCheck) -> None:
     cluster, checks = call.cluster, call.scope.heir.checks
     if cluster.disturbed or any(rule.do in _HOLDING_ACTIONS for rule in cluster.fault_rules):
         return
-    most = 0 if check.has_predicate else check.most  # a test that polls a growing topic repeats one call
-    key = check.topic, check.partition, repr(check.where), most
-    earlier = checks.pop(key, None)
-    checks[key] = check._replace(time_ms=cluster.clock.time_ms(), replaced=earlier and earlier._replace(replaced=None))
+    key = check.topic, check.partition, repr(check.where), check.most
+    checks.pop(key, None)
+    checks[key] = check._replace(time_ms=cluster.clock.time_ms())
     if len(checks) > _CHECKS_MAX:
         del checks[next(iter(checks))]
-
-
-def withdraw_last_check(scope: Scope, topic: str | None) -> None:
-    """Undo the scope's latest check if it is a predicate's on this topic."""
-    key, check = next(reversed(scope.checks.items()), (None, None))
-    if check is not None and check.topic == topic and check.has_predicate:
-        del scope.checks[key]
-        if check.replaced is not None:  # if the test was polling, it has read the records that have arrived since
-            scope.checks[key] = check.replaced
 
 
 def take_checks(scope: Scope, topic: str | None = None) -> list[AbsenceCheck]:

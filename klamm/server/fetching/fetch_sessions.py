@@ -139,10 +139,10 @@ class FetchSessions:
         self._min_eviction_ms = min_eviction_ms
         self._sessions: dict[int, FetchSession] = {}
         self.evictions = 0
-        self.on_delivery: Callable[[int, str | None, str, int, int, int], None] | None = None
+        self.on_delivery: Callable[[int, str | None, str, bytes, int, int, int], None] | None = None
         """In a cluster with controls, gets each partition of which a consumer is sent records.
 
-        The arguments are the connection id, the client id, the topic, the partition, the first offset and the end.
+        It gets the connection id, the client id, the topic and its id, the partition, the first offset and the end.
         """
 
     def begin(self, request: FetchRequest, by_id: bool, now_ms: float, new: NewSession = FetchSession) -> FetchContext:

@@ -295,10 +295,10 @@ class _ConsumerFetch:
                     wants[key] = wants.pop(key)
         if (on_delivery := self._broker.fetch_sessions.on_delivery) is not None:
             for cached, data in self.results:
-                if data.records and cached.replica is not None:
+                if data.records and (replica := cached.replica) is not None:
                     end = data.last_stable_offset if self._request.isolation_level else data.high_watermark
-                    topic = cached.replica.topic
-                    on_delivery(context.connection_id, context.client_id, topic, cached.index, cached.fetch_offset, end)
+                    topic, topic_id, first = replica.topic, replica.topic_id, cached.fetch_offset
+                    on_delivery(context.connection_id, context.client_id, topic, topic_id, cached.index, first, end)
         return fetch_response(self.results, fetch.session_id, context.api_version, self._broker.replicas.image, context)
 
     def may_wait(self) -> bool:
@@ -351,7 +351,8 @@ class _ConsumerFetch:
                 replica: Any = cached.replica
                 end = replica.log.last_stable_offset if level else replica.log.high_watermark
                 if (first := cached.fetch_offset) < end:
-                    on_delivery(context.connection_id, context.client_id, replica.topic, cached.index, first, end)
+                    topic, topic_id = replica.topic, replica.topic_id
+                    on_delivery(context.connection_id, context.client_id, topic, topic_id, cached.index, first, end)
                 elif self.fetch.session is not None:
                     break
         return encoded
