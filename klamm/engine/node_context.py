@@ -37,7 +37,7 @@ from klamm.system import real_time
 
 if TYPE_CHECKING:
     from klamm.control import results
-    from klamm.control.call import ControlledNode
+    from klamm.control.controlled_nodes import ControlledNode
     from klamm.control.engine_interface import FenceState, ReportRow, SeenProducers
     from klamm.control.tracking.consumers import ConsumerNotes
     from klamm.control.tracking.member_tracker import MemberKey

@@ -8,7 +8,8 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from klamm.control.call import ControlCall, ControlledCluster, ControlledNode, admit_clients
+from klamm.control.call import ControlCall, ControlledCluster
+from klamm.control.controlled_nodes import ControlledNode, admit_clients
 from klamm.control.errors import ControlError
 from klamm.launch.node import NodeInProcess, NodeRunner
 from klamm.launch.spec import SHARED

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class RunnerPlans:
-    """Implements `klamm.control.call.NodePlans`."""
+    """Implements `klamm.control.controlled_nodes.NodePlans`."""
 
     def __init__(
         self, nodes: Sequence[NodeRunner], preset: Preset | None, ports: Ports | None, on_relocated: Callable[[], None]

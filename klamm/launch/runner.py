@@ -22,7 +22,8 @@ from klamm.system.collector import collect_periodically, collector_paused
 from klamm.system.privacy import ignore_in_git, ignoring_new
 
 if TYPE_CHECKING:
-    from klamm.control.call import ControlledCluster, NodePlans
+    from klamm.control.call import ControlledCluster
+    from klamm.control.controlled_nodes import NodePlans
     from klamm.http.message import Request, Response
     from klamm.launch.plan import ClusterPlan
     from klamm.launch.ports import Ports

@@ -27,7 +27,7 @@ pytestmark = pytest.mark.posix("it has other modules, and no limit of descriptor
 
 MODULES_MAX = {"response": 271, "produced": 284, "consumed": 346}
 """Of klamm, for `klamm start`. Before you raise one, try to import the new module where it is first needed."""
-MORE_FOR_A_CLUSTER = 27
+MORE_FOR_A_CLUSTER = 28
 AFTER_A_SECOND = {"klamm.server.restart_preparation", "klamm.log.partition.resume_point"}
 """A timer imports these, so they would count only on a slow machine."""
 NEVER = (

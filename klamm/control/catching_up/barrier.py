@@ -25,7 +25,8 @@ from klamm.kproto.errors import KafkaError
 from klamm.runtime.tasks import spawn
 
 if TYPE_CHECKING:
-    from klamm.control.call import ControlCall, ControlledNode
+    from klamm.control.call import ControlCall
+    from klamm.control.controlled_nodes import ControlledNode
     from klamm.control.node_context import NodeContext
     from klamm.kproto.request import TopicPartition
 

@@ -1,6 +1,7 @@
 """The actions `pause`, `resume`, `isolate` and `rejoin` of the `node` control.
 
-A paused or isolated node is *disturbed* until it has caught up again. `call.py` says what controls may do with it.
+A paused or isolated node is *disturbed* until it has caught up again. `controlled_nodes.py` says what controls may
+do with it.
 """
 
 from __future__ import annotations
@@ -11,7 +12,8 @@ import math
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, Literal
 
-from klamm.control.call import Disturbance, end_disturbance, metadata_offset
+from klamm.control.call import metadata_offset
+from klamm.control.controlled_nodes import Disturbance, end_disturbance
 from klamm.control.disruptions.failover import announce_controller, fail_over
 from klamm.control.disruptions.successors import await_successors, hint_at_lost_leaders
 from klamm.control.errors import CONFLICT, ControlError, NotYet
@@ -22,7 +24,8 @@ from klamm.runtime.tasks import spawn
 
 if TYPE_CHECKING:
     from klamm.control import results
-    from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+    from klamm.control.call import ControlCall, ControlledCluster
+    from klamm.control.controlled_nodes import ControlledNode
     from klamm.control.node_context import NodeContext
 
 State = Literal["paused", "isolated"]

@@ -17,7 +17,8 @@ from klamm.runtime.steps import Work, waited
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.call import ControlCall, ControlledNode, Disturbance
+    from klamm.control.call import ControlCall
+    from klamm.control.controlled_nodes import ControlledNode, Disturbance
     from klamm.control.node_context import NodeContext
 
 

@@ -18,7 +18,8 @@ from functools import partial
 from typing import Any, Final
 
 from klamm.control import results
-from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+from klamm.control.call import ControlCall, ControlledCluster
+from klamm.control.controlled_nodes import ControlledNode
 from klamm.control.disruptions.rule_controls import RuleRuns, control_of
 from klamm.control.engine_interface import RuleMisses
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet

@@ -8,7 +8,8 @@ from typing import Final
 
 from klamm.client import offsets, topics
 from klamm.control import results
-from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+from klamm.control.call import ControlCall, ControlledCluster
+from klamm.control.controlled_nodes import ControlledNode
 from klamm.control.declarations import NodeAction
 from klamm.control.disruptions.disturbances import disturb, undo
 from klamm.control.disruptions.recovery import Outage

@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     import asyncio
 
     from klamm.control import results
-    from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+    from klamm.control.call import ControlCall, ControlledCluster
+    from klamm.control.controlled_nodes import ControlledNode
 
 
 class Outage:

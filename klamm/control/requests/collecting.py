@@ -20,7 +20,8 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from klamm.control.call import ControlledCluster, ControlledNode
+    from klamm.control.call import ControlledCluster
+    from klamm.control.controlled_nodes import ControlledNode
     from klamm.control.node_context import NodeContext
 
 _CLOCK_STEP_MS: Final = 100.0

@@ -30,7 +30,8 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator
 
-    from klamm.control.call import ControlCall, ControlledNode
+    from klamm.control.call import ControlCall
+    from klamm.control.controlled_nodes import ControlledNode
     from klamm.kproto.frame import RequestHeader
     from klamm.runtime.clock import Clock
     from klamm.runtime.steps import Work

@@ -14,7 +14,8 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol, cast
 
 from klamm.control import results
-from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+from klamm.control.call import ControlCall, ControlledCluster
+from klamm.control.controlled_nodes import ControlledNode
 from klamm.control.disruptions.advance import ClusterAges, remember_ages
 from klamm.control.disruptions.recovery import hint_at_shared_failures, recover
 from klamm.control.disruptions.replicas import await_replication

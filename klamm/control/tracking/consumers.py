@@ -22,7 +22,8 @@ from klamm.kproto.errors import KafkaError, ProtocolError
 
 if TYPE_CHECKING:
     from klamm.client.operation import Operation
-    from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+    from klamm.control.call import ControlCall, ControlledCluster
+    from klamm.control.controlled_nodes import ControlledNode
     from klamm.control.engine_interface import ConsumerFacts
     from klamm.control.node_context import NodeContext
     from klamm.kproto.request import RequestContext, TopicPartition

@@ -12,7 +12,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 from weakref import WeakKeyDictionary, WeakSet
 
-from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+from klamm.control.call import ControlCall, ControlledCluster
+from klamm.control.controlled_nodes import ControlledNode
 from klamm.control.node_context import NodeContext, per_engine
 from klamm.control.tracking.failure_rows import failure_row, http_row, rejection_row, schema_checksum
 from klamm.kproto.errors import KafkaError, ProtocolError

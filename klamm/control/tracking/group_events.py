@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from klamm.control import results
-    from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+    from klamm.control.call import ControlCall, ControlledCluster
+    from klamm.control.controlled_nodes import ControlledNode
     from klamm.control.node_context import NodeContext
 
 _SAVED_MAX: Final = 10_000

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Final
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from klamm.control.call import ControlCall, ControlledCluster, ControlledNode
+    from klamm.control.call import ControlCall, ControlledCluster
+    from klamm.control.controlled_nodes import ControlledNode
     from klamm.control.node_context import NodeContext
     from klamm.coordinators.shares.share_state import SharePartitionKey
     from klamm.server.shares.settlement_log import Outcome, Settled, SettlementLog

@@ -21,7 +21,7 @@ from tests.sim.machines.loop import SimClock
 
 
 class SimNode:
-    """A `klamm.control.call.ControlledNode`. `on_serving` is called after each start that no control has made."""
+    """A `klamm.control.controlled_nodes.ControlledNode`. `on_serving` is called after each start that no control has made."""
 
     def __init__(self, machine: Machine, on_serving: Callable[[SimNode], None]) -> None:
         self.serving = SimpleNamespace(
@@ -101,7 +101,7 @@ class SimNode:
 
 
 class SimPlans:
-    """A `klamm.control.call.NodePlans`. The simulation has no TLS."""
+    """A `klamm.control.controlled_nodes.NodePlans`. The simulation has no TLS."""
 
     certificate_files = None
 
