@@ -114,3 +114,38 @@ def test_wrong_filters(cluster):
             cluster.records("t", where=where)
     with pytest.raises(AttributeError):
         cluster.records("t", where=lambda record: record.status)
+
+
+def test_a_predicate_sees_each_record_once_and_its_result_is_ordered():
+    seen = []
+    with Cluster(topics=["u:2"]) as cluster:
+
+        def accepts(record):
+            seen.append(record.value)
+            if record.value == b"first":
+                cluster.produce("u", values=["other", "second"], partition=0)
+            return record.value != b"other"
+
+        cluster.produce("u", "first", partition=1)
+        assert [each.value for each in cluster.records("u", where=accepts, count=2)] == [b"second", b"first"]
+    assert seen == [b"first", b"other", b"second"]
+
+
+def test_a_predicate_forgets_the_records_of_a_deleted_topic():
+    with Cluster() as cluster:
+
+        def accepts(record):
+            if record.value == b"old":
+                cluster.delete_topic("u")
+                cluster.produce("u", values=["a", "b"])
+            return True
+
+        cluster.produce("u", "old")
+        assert [each.value for each in cluster.records("u", where=accepts, count=2)] == [b"a", b"b"]
+
+
+def test_a_predicate_times_out_while_other_records_keep_arriving():
+    with Cluster() as cluster:
+        cluster.produce("u", "other")
+        with pytest.raises(ControlTimeoutError, match=r"records timed out after 0\.2 s: topic u has 0 of 1 matching"):
+            cluster.records("u", where=lambda _: not cluster.produce("u", "other"), timeout=0.2)

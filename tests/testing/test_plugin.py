@@ -411,6 +411,17 @@ class TestShared:
 
 def test_it_ends_with_its_fixture(klamm_module_cluster):
     assert state(klamm_module_cluster) == (False, False)
+
+class TestUnusedRule:
+    @pytest.fixture(scope="class")
+    def refusing(self, klamm_module_cluster):
+        yield
+        klamm_module_cluster.fault("error", api="Produce", error="INVALID_RECORD")
+
+    def test_its_fixture_adds_it_at_the_end(self, refusing): ...
+
+def test_an_unused_rule_ends_with_its_fixture(klamm_module_cluster):
+    assert klamm_module_cluster.clear()["rules"] == []
 """
 
 
@@ -419,4 +430,4 @@ def test_the_end_of_a_test_undoes_its_failures_before_its_fixtures_end(tmp_path:
     command = [sys.executable, "-m", "pytest", "-q", "--disable-plugin-autoload", "-p", "klamm.testing.plugin"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "8 passed" in done.stdout
+    assert "10 passed" in done.stdout and "make the rule optional" in done.stdout
