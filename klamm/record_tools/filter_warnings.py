@@ -222,7 +222,7 @@ def _near_miss(facts: TermFacts, record_count: int) -> tuple[Any, bool] | None:
 def _is_foreign_syntax(text: str, value: str) -> bool:
     """Return whether a term's text means `value`, as `paid;`, `paid,sent` and `~pai` mean "paid"."""
     parts = [part.strip("\\\"'").casefold() for part in re.split("[,;|]", text)]
-    if value and value.casefold() in parts:
+    if value and value.casefold() in parts and parts != [text.casefold()]:
         return True
     is_of_that_day = bool(_DAY.fullmatch(text)) and value.startswith(text)
     return is_of_that_day or (len(text) > 1 and text.startswith("~") and text[1:] in value)

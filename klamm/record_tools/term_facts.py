@@ -91,7 +91,7 @@ class TermFacts(FieldSurvey):
     def _note_value(self, record: ShownRecord, value: Any) -> None:
         self._samples_left -= 1
         self.study_value(value)
-        if self.has_been_equal or self.other_form is not None:
+        if self.has_been_equal:
             self._samples_left = 0
         elif self.values[-1] is not None and self.is_other_form(sighting := Sighting(len(self.sought.route), value)):
             self.note_other_form(OtherForm(sighting, record.place, hides_record=False))

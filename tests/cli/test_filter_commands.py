@@ -85,6 +85,22 @@ def test_a_mistaken_filter_changes_nothing(console, topic, text):
     assert console.post("records/copy", **fields, dry_run=False, allow=["filter"])["records"] == 3000
 
 
+@pytest.mark.parametrize(
+    ("values", "text", "status"),
+    [
+        (["sent", "open"] * 5, "spent", 0),
+        (["aB", "x7", "Qq"], "Ab", 0),
+        (["FAILED", "DONE"], "failed", 1),
+        (["inProgress", "done"] * 5, "inprogress", 1),
+        (["in_progress", "done"] * 5, "in-progress", 1),
+    ],
+)
+def test_a_similar_value_stops_a_copy_only_if_it_is_the_same_word(topic, values, text, status):
+    fill(topic, [{"code": each} for each in values])
+    done = klamm("copy", topic, "target", "--filter", f"value.code={text}")
+    assert (done.status, values[0] in done.err) == (status, True)
+
+
 def test_a_field_that_only_the_last_record_has_is_no_typo(topic):
     fill(topic, [*ORDERS * 50, {"state": "x", "statu": "y"}])
     assert klamm("consume", topic, "-e", "-g", topic, "-f", "%o", "--filter", "value.statu=y")[:2] == (0, "3000")

@@ -319,7 +319,7 @@ def test_a_replaced_letter_is_no_evident_mistake(text, expected):
 
 def test_a_clear_typo_is_found_beside_a_name_with_a_replaced_letter():
     assert verdict_of("value.stats=a", [{"state": "a", "status": "a"}]) == (1, 0)
-    assert verdict_of("value.s=stats", [{"s": "state"}, {"s": "status"}] * 2) == (1, 0)
+    assert verdict_of("value.s=stauts", [{"s": "state"}, {"s": "status"}] * 2) == (1, 0)
 
 
 @pytest.mark.parametrize("poison", [b"not json", b'{"cut', b"\xff\xfe", b"[1]", b'"{\\"reason\\": 1}"'])

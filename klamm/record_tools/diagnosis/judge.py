@@ -11,7 +11,7 @@ from enum import Enum, auto
 from operator import attrgetter
 from typing import Any, Final
 
-from klamm.record_tools.diagnosis.similar_names import has_other_letter, is_typo
+from klamm.record_tools.diagnosis.similar_names import has_other_letter, is_same_word, is_typo
 from klamm.record_tools.diagnosis.survey import FieldSurvey, Strength
 from klamm.tuples import NamedTuple
 
@@ -61,15 +61,28 @@ def why_unequal(field: FieldSurvey) -> Diagnosis | None:
     if (form := field.other_form) is not None and (form.hides_record or not field.has_been_equal):
         if form.sighting.text_depth is not None:
             return Diagnosis(Cause.JSON_IN_STRING, Strength.EVIDENT, form.sighting.text_depth, None, form.place)
-        return Diagnosis(Cause.OTHER_FORM, Strength.EVIDENT, depth, form.sighting.content, form.place)
+        is_other_id = _may_be_other_id(form.sighting.content, wanted, field.values)
+        strength = Strength.POSSIBLE if is_other_id else Strength.EVIDENT
+        return Diagnosis(Cause.OTHER_FORM, strength, depth, form.sighting.content, form.place)
     if field.has_been_equal or not isinstance(wanted, str):
         return None
     symbols = enum_symbols(field.values)
-    for is_similar, strength in (is_typo, Strength.EVIDENT), (has_other_letter, Strength.POSSIBLE):
+    # Unlike a name, a value that no record has is normal, and one letter often makes another word: `spent` and `sent`.
+    likenesses = (is_same_word, Strength.EVIDENT), (is_typo, Strength.LIKELY), (has_other_letter, Strength.POSSIBLE)
+    for is_similar, strength in likenesses:
         for symbol in symbols:
             if is_similar(wanted, symbol):
                 return Diagnosis(Cause.SIMILAR_VALUE, strength, depth, symbol)
     return None
+
+
+def _may_be_other_id(stored: Any, wanted: Any, values: Sequence[Any]) -> bool:
+    """Return whether two strings differ only in their case, in a field that uses both cases freely, as base64 does."""
+    if not (isinstance(stored, str) and isinstance(wanted, str)) or stored.lower() != wanted.lower():
+        return False
+    texts = [each for each in (stored, *values) if isinstance(each, str)]
+    styles = str.lower, str.upper, str.title, str.capitalize
+    return not enum_symbols(values) and not any(all(style(each) == each for each in texts) for style in styles)
 
 
 def enum_symbols(values: Sequence[Any]) -> list[str]:

@@ -19,6 +19,11 @@ def is_typo(wanted: str, name: str) -> bool:
     return _may_be_mistyped(wanted, name) and is_clear_typo(wanted, name)
 
 
+def is_same_word(wanted: str, name: str) -> bool:
+    """Return whether a typo has only changed the style, or swapped two letters."""
+    return is_typo(wanted, name) and sorted(letters_of(wanted)) == sorted(letters_of(name))
+
+
 def has_other_letter(wanted: str, name: str) -> bool:
     """Return whether one letter is replaced. That may be a typo, but `shop-b` is as good a name as `shop-a`."""
     return _may_be_mistyped(wanted, name) and differ_in_one_letter(wanted, name)
