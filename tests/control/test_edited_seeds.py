@@ -349,6 +349,22 @@ def test_brokers_that_seed_at_the_same_time_write_each_record_once(start, monkey
             assert values(cluster) == texts
 
 
+def test_a_seeding_whose_broker_has_died_is_finished_at_the_next_startup(start, monkeypatch):
+    write_records = seeding.write_records
+
+    async def after_half_of_them(call, *arguments, **options):
+        await write(call, "a")
+        return await write_records(call, *arguments, **options)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(seed_startup, "_RIVAL_S", 0.01)
+        patch.setattr(seeding, "write_records", after_half_of_them)
+        with start(seed("a", "b")) as cluster:
+            assert values(cluster) == ["a"]
+    with start(seed("a", "b")) as cluster:
+        assert values(cluster) == ["a", "b"]
+
+
 def test_an_edited_replication_factor_is_applied(start):
     for factor in 1, 3, 2:
         with start(seed("a", partitions=3, replication_factor=factor), brokers=3) as cluster:

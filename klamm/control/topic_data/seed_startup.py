@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -17,7 +18,7 @@ from klamm.client import configs, offsets, topics
 from klamm.client.operation import TIMEOUT_MS, check
 from klamm.client.producing import NewRecord
 from klamm.client.routing import partitions_of, send_to_controller
-from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError
+from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.seed import NewTopic, Seed, implied_schema_parts
 from klamm.control.topic_data import seeding
 from klamm.control.topic_data.producing import Rows
@@ -33,7 +34,7 @@ from klamm.control.topic_data.seed_changes import (
     needs_ranges,
     with_replicas,
 )
-from klamm.control.topic_data.seed_notes import SeedNotes, digest_of, ends_of
+from klamm.control.topic_data.seed_notes import UNFINISHED, SeedNotes, digest_of, ends_of
 from klamm.coordinators.groups import GROUP_METADATA_TOPIC
 from klamm.findings import Allowed, Finding, Kind, Refusal
 from klamm.kproto import errors
@@ -59,6 +60,8 @@ _STATE_TOPICS: Final = frozenset({*INTERNAL_TOPICS, SCHEMAS_TOPIC})
 _WAY_OUT: Final = '--allow {0}, or allow=["{0}"]'
 _ATTEMPTS_MAX: Final = 10
 """How often to decide again, because another broker or a client has changed a topic that was to be replaced."""
+_RIVAL_S: Final = 10.0
+"""How long to wait for the records of another broker that has begun to write the same seed."""
 
 
 class _Plan(NamedTuple):
@@ -193,14 +196,20 @@ async def _decide(call: ControlCall, seed: Seed, topic: NewTopic, existing: Exis
 
 
 async def _adopt_records(call: ControlCall, name: str, rows: Rows) -> None:
-    """Note the records of a topic that another broker with the same seed has filled, or is still filling."""
+    """Wait for the records of another broker with the same seed, and note them.
+
+    If that broker has died, the note says UNFINISHED, so that the next startup seeds the topic again.
+    """
     from klamm.control.topic_data.seed_check import match_records
 
+    waiting = call.cluster.new_call(min(_RIVAL_S, call.remaining_ms / 2000))
+    with suppress(TimeoutError):
+        await waiting.retry(partial(waiting.run_on_any_broker, _require_records, name, len(rows.items)))
     ranges = await call.retry(partial(call.run_on_any_broker, _ranges, name))
     match = await call.retry(partial(call.run_on_any_broker, match_records, name, rows, ranges))
     found = (await call.retry(partial(call.run_on_any_broker, _existing, [name]))).get(name)
-    topic_id = found.topic_id if found else ""
-    await call.cluster.singleton(SeedNotes).note_records(call, name, digest_of(rows.items), topic_id, match.hashes)
+    digest, hashes = (digest_of(rows.items), match.hashes) if match.is_complete else (UNFINISHED, ())
+    await call.cluster.singleton(SeedNotes).note_records(call, name, digest, found.topic_id if found else "", hashes)
 
 
 def _times_ms(seed: Seed, name: str) -> list[int]:
@@ -345,6 +354,11 @@ def _ranges(context: NodeContext, name: str) -> Work[list[tuple[int, int]]]:
     partitions = sorted((yield from context.run(partitions_of([name]))))
     ranges = yield from context.run(offsets.log_ranges(partitions))
     return [ranges[each] for each in partitions]
+
+
+def _require_records(context: NodeContext, name: str, count: int) -> Work[None]:
+    if sum(end for _, end in (yield from _ranges(context, name))) < count:
+        raise NotYet(f"another broker is still seeding {name}")
 
 
 def _alter_configs(
