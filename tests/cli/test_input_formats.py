@@ -214,15 +214,19 @@ def test_the_brokers_can_come_from_the_command_config(cluster, tmp_path, monkeyp
     assert values_in(cluster) == [b"1"]
 
 
-def test_a_refusal_that_needs_a_schema_id_names_the_registered_schema(tmp_path):
+@pytest.mark.parametrize("first_topic", ["t", "other"])
+def test_a_refusal_registers_a_schema_only_if_it_cannot_learn_its_id(tmp_path, first_topic):
     (tmp_path / "v.avsc").write_text('"int"')
     with Cluster(registry=True) as own:
         options = "-b", own.bootstrap_servers, "-r", own.registry_url
         produce = "produce", "t", "--value-schema", str(tmp_path / "v.avsc"), *options
-        assert klamm(*produce, stdin="7").status == 0
+        assert klamm("produce", first_topic, *produce[2:], stdin="7").status == 0
+        if first_topic != "t":  # a serializer with another subject name strategy
+            own.produce("t", own.records(first_topic)[0].value)
         (tmp_path / "dump").write_text(klamm("consume", "t", "-e", "--json", *options).out)
         with (tmp_path / "dump").open() as dump:
             done = subprocess.run(
                 [sys.executable, "-m", "klamm", *produce, "--json"], stdin=dump, capture_output=True, text=True
             )
-    assert "--allow own-records" in done.stderr and "the schema for t-value is registered" in done.stderr
+    assert "--allow own-records" in done.stderr
+    assert ("the schema for t-value is registered" in done.stderr) == (first_topic != "t")

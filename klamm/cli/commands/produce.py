@@ -306,7 +306,7 @@ class _Load:
         self._check_line_count(reading)
         if parts := self._parser.unregistered_parts:
             self._parser.register_files()
-            if "key" in parts or reading.check.records.first_own:  # these checks need the bytes with the real ids
+            if "key" in parts or reading.check.records.first_own:  # the topic may have that id from another subject
                 try:
                     return self._judge_file(reread)
                 except Refusal:

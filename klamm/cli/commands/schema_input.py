@@ -17,7 +17,7 @@ from klamm.findings import Finding, Kind
 from klamm.record_tools.write_check.messages import form_for
 from klamm.runtime.steps import run_to_completion
 from klamm.schemas.exported_records import from_export, read_record_line
-from klamm.schemas.files.registering import body_with_references, register
+from klamm.schemas.files.registering import body_with_references, register, registered_id
 from klamm.schemas.fingerprints import SchemaFinder
 from klamm.schemas.lookup import NO_ID, Form, NoSchemaError, Schemas
 from klamm.schemas.record_json import PARTS, SCHEMA_TYPES, as_shown, read_json_line
@@ -227,10 +227,18 @@ class SchemaInput:
     def _form(self, files: Loader, part: str, text: str, message: str) -> Form | None:
         choice, topic = parse_choice(decoded_name(text)), self._args.topic
         if not text.startswith("subject:") and (kind := SCHEMA_TYPES.get(os.path.splitext(text)[1].lower())):
-            loaded = self.unregistered[part] = files.load(kind, text)
+            loaded = files.load(kind, text)
             if message and kind != "PROTOBUF":
                 raise ValueError(f"the schema is not Protobuf, so it has no message {message}")
-            return draft_schema(self._schemas, loaded).form(message)
+            draft = draft_schema(self._schemas, loaded).form(message)
+            notes: list[str] = []
+            known_id = run_to_completion(registered_id(self._schemas, f"{topic}-{part}", loaded, notes.append))
+            if known_id is None:
+                self.unregistered[part] = loaded
+                return draft
+            for note in notes:
+                report(note)
+            choice = {"id": known_id}  # some checks compare the bytes with the topic's, and so need the real id
         if choice is None:
             if message:
                 raise ValueError(f"--{part}-message needs a schema")

@@ -62,6 +62,18 @@ def body_with_references(
     return _with_versions(loaded.body_of(first), versions)
 
 
+def registered_id(
+    schemas: Schemas, subject: str, loaded: LoadedSchema, on_note: Callable[[str], object]
+) -> Work[int | None]:
+    """Return the id that a schema has in a subject, or None. This registers nothing. Raises ValueError."""
+    try:
+        body = yield from body_with_references(schemas, loaded, on_note, registers=False)
+    except NotRegisteredError:
+        return None
+    stored = yield from _find(schemas, subject_path(subject), body)
+    return None if stored is None else int(stored["id"])
+
+
 def register(schemas: Schemas, subject: str, body: dict[str, Any]) -> Work[dict[str, Any]]:
     """Register a schema, and return the registry's response. Raises NoSchemaError."""
     try:
