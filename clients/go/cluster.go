@@ -51,6 +51,7 @@ type clusterState struct {
 
 	isAttached, failsOnWarnings bool
 	hasRules, isGone            atomic.Bool
+	lostScope                   atomic.Int64 // the last one that could not end; another attempt would take another timeout
 
 	overlapMu sync.Mutex
 	overlap   scopeID // has the calls that may belong to any of several running tests, until the last one ends

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	outputMax = 4 << 20 // bytes
+	pollInterval = 20 * time.Millisecond
+	outputMax    = 4 << 20 // bytes
 	// copiedMax limits what is copied to the test's output, because a command in a failure loop prints without end.
 	copiedMax  = 100_000
 	shownLines = 20

@@ -1,19 +1,15 @@
 package klamm
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"maps"
-	"net/http"
 	"reflect"
 	"slices"
 	"time"
 	"unicode/utf8"
 )
-
-const pollInterval = 20 * time.Millisecond
 
 // A Message is a record to write.
 //
@@ -223,22 +219,10 @@ func (c *Cluster) FindJSONRecords(ctx context.Context, topic string, query Query
 }
 
 // A listed record is a [Record] or a [DecodedRecord].
-type listed interface {
-	identity() [3]int64
-	content() (key, value []byte)
-}
+type listed interface{ partition() int }
 
-func (r Record) identity() [3]int64 {
-	return [3]int64{int64(r.Partition), r.Offset, int64(r.Timestamp)}
-}
-
-func (r Record) content() (key, value []byte) { return r.Key, r.Value }
-
-func (r DecodedRecord) identity() [3]int64 {
-	return [3]int64{int64(r.Partition), r.Offset, int64(r.Timestamp)}
-}
-
-func (r DecodedRecord) content() (key, value []byte) { return r.Key, r.Value }
+func (r Record) partition() int        { return int(r.Partition) }
+func (r DecodedRecord) partition() int { return int(r.Partition) }
 
 func find[R listed](ctx context.Context, c *Cluster, topic string, query Query, decode any, predicates []func(R) bool) ([]R, error) {
 	args := Args{"topic": topic, "partition": query.Partition, "decode": decode, "count": unless(query.Count, 0)}
@@ -256,83 +240,47 @@ func find[R listed](ctx context.Context, c *Cluster, topic string, query Query, 
 			args["types"] = types
 		}
 	}
-	if query.Count == NoWait || (query.Count >= 0 && len(predicates) > 0) {
+	if query.Count == NoWait {
 		args["count"] = 0
 	}
 	if len(predicates) == 0 {
 		return call[[]R](ctx, c, "records", args)
 	}
-	wanted := max(query.Count, 1)
-	if query.Count == NoWait {
-		wanted = 0
-		args["checks_absence"] = true
+	wanted := 0
+	if query.Count != NoWait {
+		wanted = cmp.Or(query.Count, 1)
 	}
 	var matching []R
 	err := c.guard(ctx, func(ctx context.Context) (err error) {
-		matching, err = poll(ctx, c, topic, args, wanted, predicates)
+		matching, err = readPages(ctx, c, args, wanted, predicates)
 		return err
 	})
 	return matching, err
 }
 
-// poll reads a topic until enough records match. The predicates run in the test, so klamm cannot do the waiting.
-func poll[R listed](ctx context.Context, c *Cluster, topic string, args Args, wanted int, predicates []func(R) bool) ([]R, error) {
-	timeout := timeoutOf(ctx, "records")
-	deadline, verdicts := time.Now().Add(timeout), map[[3]int64]bool{}
-	for {
-		var records []R
-		began, reason := time.Now(), ""
-		warnings, err := c.send(ctx, "records", args, timeout, &records)
+// readPages reads a topic's new records until enough match. The predicates run in the test, so klamm cannot apply them.
+func readPages[R listed](ctx context.Context, c *Cluster, args Args, wanted int, predicates []func(R) bool) ([]R, error) {
+	timeout, matching := timeoutOf(ctx, "records"), []R{}
+	for cursor := 0; cursor == 0 || len(matching) < wanted; {
+		var page struct {
+			Records []R
+			Cursor  int
+			IsFirst bool `json:"is_first"`
+		}
+		maps.Copy(args, Args{"count": wanted, "cursor": cursor, "matched": len(matching)})
+		warnings, err := c.send(ctx, "records", args, timeout, &page)
 		if err != nil {
-			failure := &ControlError{}
-			if !errors.As(err, &failure) || failure.Status != http.StatusNotFound || wanted == 0 {
-				return nil, err
-			}
-			reason = failure.Message // the application may still create the topic
+			return nil, err
+		} else if cursor == 0 { // each page repeats them
+			c.warnOfAll(warnings)
 		}
-		matching := slices.DeleteFunc(slices.Clone(records), func(record R) bool {
-			if _, isKnown := verdicts[record.identity()]; !isKnown {
-				verdicts[record.identity()] = !slices.ContainsFunc(predicates, func(accepts func(R) bool) bool { return !accepts(record) })
-			}
-			return !verdicts[record.identity()]
-		})
-		if wanted == 0 && len(matching) > 0 { // the call was no check for absence after all
-			if _, err := c.send(ctx, "recheck", Args{"topic": topic, "has_matched": true}, timeout, nil); err != nil {
-				return nil, err
-			}
+		if cursor = page.Cursor; page.IsFirst {
+			matching = matching[:0]
 		}
-		if len(matching) >= wanted {
-			c.warnOfAll(warnings) // only those of the last reading, or each poll would repeat them
-			return matching, nil
-		}
-		if !time.Now().Before(deadline) {
-			if reason == "" {
-				reason = shortage(topic, len(matching), wanted, records)
-			}
-			message := fmt.Sprintf("records timed out after %g s: %s", timeout.Seconds(), reason)
-			noted, _ := call[struct{ Ended string }](context.Background(), c, "note", Args{"text": message, "topic": topic})
-			if noted.Ended != "" { // the applications that have ended
-				message += "; note that " + noted.Ended
-			}
-			saw, _ := json.Marshal(Args{"topic": topic, "records": len(matching)})
-			return nil, &ControlError{Status: http.StatusRequestTimeout, Message: message, Saw: saw}
-		}
-		// Reading a large topic again and again must leave the application time to run.
-		select {
-		case <-time.After(min(max(pollInterval, time.Since(began)), time.Until(deadline))):
-		case <-ctx.Done():
-			if errors.Is(ctx.Err(), context.Canceled) {
-				return nil, fmt.Errorf("klamm: records: %w", ctx.Err())
-			}
-		}
+		matching = append(matching, slices.DeleteFunc(page.Records, func(record R) bool {
+			return slices.ContainsFunc(predicates, func(accepts func(R) bool) bool { return !accepts(record) })
+		})...)
 	}
-}
-
-func shortage[R listed](topic string, count, wanted int, records []R) string {
-	text := fmt.Sprintf("topic %s has %d of %d matching records, among %d committed records", topic, count, wanted, len(records))
-	if len(records) == 0 {
-		return text
-	}
-	key, value := records[len(records)-1].content()
-	return fmt.Sprintf("%s; the last one has the key %#.80q and the value %#.200q", text, key, value)
+	slices.SortStableFunc(matching, func(one, other R) int { return cmp.Compare(one.partition(), other.partition()) })
+	return matching, nil
 }

@@ -72,7 +72,7 @@ func TestArrangingAndAsserting(t *testing.T) {
 		_, err := c.FindRecords(within(t, 100*time.Millisecond), "late", klamm.Query{}, isMilk)
 		equal(t, status(nil, err), 408)
 		contains(t, err, "topic late has 0 of 1 matching records, among 0 committed records")
-		contains(t, must(c.Report(ctx, time.Time{})).Timeline, "note records timed out after")
+		contains(t, must(c.Report(ctx, time.Time{})).Timeline, "topic=late failed: timed out after")
 		ok(c.EndTransaction(ctx, open.TransactionalID, false))
 		equal(t, len(must(c.FindRecords(ctx, "late", klamm.Query{}, isMilk))), 1)
 		equal(t, len(must(c.Records(ctx, "late"))), 1)

@@ -8,7 +8,7 @@ import (
 )
 
 // A scopeID names a test, or the calls outside tests, in the cluster. The cluster knows what the calls through a scope
-// have caused and checked. 0 stands for a scope that could not begin, because the cluster did not respond.
+// have caused and checked. 0 stands for a scope that could not begin.
 type scopeID int
 
 // The outcomes of a test.
@@ -26,12 +26,22 @@ type ending struct {
 func (c *Cluster) beginScope(parent scopeID, kind string, fromStartup bool) scopeID {
 	var begun struct{ Scope scopeID }
 	args := Args{"scope": parent, "kind": kind, "from_startup": fromStartup}
-	_, _ = c.send(context.Background(), "begin_scope", args, controlTimeout, &begun) // the test's own calls will fail too
+	if _, err := c.send(context.Background(), "begin_scope", args, controlTimeout, &begun); err != nil {
+		c.warnOfLostScope(err)
+	}
 	return begun.Scope
 }
 
+// warnOfLostScope is for a scope that cannot begin or end. The test may have killed the cluster on purpose, so silence
+// only gets a warning if there were rules.
+func (c *Cluster) warnOfLostScope(err error) {
+	if refusal := (*ControlError)(nil); c.hasRules.Swap(false) || errors.As(err, &refusal) {
+		c.warn("cannot check the end of a test: %v", err)
+	}
+}
+
 func (c *Cluster) endScope(scope scopeID, outcome string, options Args) (ended ending) {
-	if scope == 0 || c.isGone.Load() {
+	if scope == 0 || c.isGone.Load() || c.lostScope.Load() == int64(scope) {
 		return ended
 	}
 	args, timeout := Args{"scope": scope, "outcome": outcome}, controlTimeout
@@ -41,9 +51,8 @@ func (c *Cluster) endScope(scope scopeID, outcome string, options Args) (ended e
 	}
 	if _, err := c.send(context.Background(), "end_scope", args, timeout, &ended); err != nil {
 		ended.Report = err.Error()
-		if c.hasRules.Swap(false) { // the test may have killed the cluster on purpose
-			c.warn("cannot check whether the fault rules have applied: %v", err)
-		}
+		c.lostScope.Store(int64(scope))
+		c.warnOfLostScope(err)
 	}
 	return ended
 }

@@ -51,15 +51,6 @@ func TestWarningsCanFailTheirTest(t *testing.T) {
 		ok(c.CheckMaxRecords(ctx, "dead", 0))
 	}), "klamm has warned")
 
-	contains(t, failuresOf(t, c, func() {
-		must(c.FindRecords(ctx, "dead", klamm.Query{Count: klamm.NoWait}, func(klamm.Record) bool { return false }))
-		writeLate(c, "dead")
-	}), "with a predicate")
-	equal(t, failuresOf(t, c, func() {
-		must(c.FindRecords(ctx, "dead", klamm.Query{Count: klamm.NoWait}, func(klamm.Record) bool { return true }))
-		writeLate(c, "dead")
-	}), "")
-
 	failed := &recorder{TB: t, failed: true}
 	c.Watch(failed)
 	must(c.Records(ctx, "other"))

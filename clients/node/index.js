@@ -60,7 +60,12 @@ class Cluster {
     return this.#url;
   }
 
-  async control(name, args = {}) {
+  control(name, args = {}) {
+    return this.#control(name, args);
+  }
+
+  /** With `guarded`, the call is a step of a wait that already ends at a crash, and this signal ends it too. */
+  async #control(name, args, guarded) {
     if (this.#isStopped) throw new Error(`${name} failed: the cluster has been stopped`);
     const [url, body] = [this.#url, toArguments({ ...optionsOf(args) })];
     body.timeout ??= LONG_TIMEOUTS[name];
@@ -70,9 +75,9 @@ class Cluster {
     const scope = watcherOf().scopeId(this);
     const send = async (signal, timeout) => post(url, name, { ...body, ...(timeout && toArguments({ timeout })), scope: await scope }, signal);
     if (name === "records") warnOfUndefined(args.where, "where");
-    const { result, warnings } = await (isWait(name, body) ? this.#supervisor.guard(send) : send()).catch(this.#rethrow);
+    const { result, warnings } = await (isWait(name, body) && !guarded ? this.#supervisor.guard(send) : send(guarded)).catch(this.#rethrow);
     if (name === "node" && result.bootstrap_servers) this.#followRelocation(result);
-    for (const text of warnings) warn(`klamm: ${text}`);
+    for (const text of body.cursor ? [] : warnings) warn(`klamm: ${text}`);
     if (name === "fault") watcherOf().addedRule(this);
     const converted = camelCase(result);
     if (name === "snapshot") OWNERS.set(converted, this.clusterId);
@@ -163,11 +168,18 @@ class Cluster {
   }
 
   async records(topic, options) {
-    if (typeof options?.where === "function") {
-      const wait = (signal, timeout = options.timeout) => matchingRecords(this, topic, { ...options, timeout }, signal);
-      return this.#supervisor.guard(wait).catch(this.#rethrow);
-    }
-    return (await this.control("records", { topic, ...optionsOf(options) })).map((record) => toRecord(record, options?.decode));
+    const converted = (records) => records.map((record) => toRecord(record, options?.decode));
+    if (typeof options?.where !== "function") return converted(await this.control("records", { topic, ...optionsOf(options) }));
+    const { where, count, ...reading } = options;
+    const wait = (signal, timeout = options.timeout) => {
+      const read = async (position) => {
+        signal.throwIfAborted();
+        const page = await this.#control("records", { topic, ...reading, timeout, ...position }, signal);
+        return { ...page, records: converted(page.records) };
+      };
+      return matchingRecords(read, where, count ?? 1);
+    };
+    return this.#supervisor.guard(wait).catch(this.#rethrow);
   }
 
   async events(group, options) {

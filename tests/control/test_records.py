@@ -79,7 +79,7 @@ def test_a_wait_for_matching_records(where):
             cluster.records("new", where=where, count=2, timeout=0.05)
         assert str(raised.value) == (
             "records timed out after 0.05 s: topic new has 1 of 2 matching records, among 2 committed records; "
-            "the last one has the key b'other' and the value b'b'"
+            "the last one has the key 'other' and the value 'b'"
         )
         assert not waiting.done()
         cluster.produce("new", "c", key="late")

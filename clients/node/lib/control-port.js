@@ -48,7 +48,9 @@ async function exchange(method, { host, hostname, port, pathname }, content, tim
   const { text = "", error } = await new Promise((resolve) => {
     const pieces = [];
     const socket = net.connect(Number(port || 80), hostname.replace(/^\[|\]$/g, ""));
-    signal?.addEventListener("abort", () => socket.destroy());
+    const abort = () => socket.destroy();
+    signal?.addEventListener("abort", abort);
+    socket.on("close", () => signal?.removeEventListener("abort", abort));
     socket.on("data", (piece) => pieces.push(piece));
     socket.on("error", (error) => resolve({ error }));
     socket.on("close", () => resolve({ text: Buffer.concat(pieces).toString() }));

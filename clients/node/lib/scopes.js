@@ -1,7 +1,7 @@
 // A scope is a test, or the calls outside tests. The cluster knows what the calls through it have caused and checked.
 "use strict";
 
-const { post } = require("./control-port.js");
+const { ControlError, post } = require("./control-port.js");
 const { warn } = require("./warnings.js");
 
 /** The timeout in seconds for the end of a test that has not passed, which starts its stopped nodes. */
@@ -18,10 +18,22 @@ class Scope {
     this.url = url;
     /** What all scopes of a cluster object share. @type {{ hasRules: boolean, isGone: boolean }} */
     this.cluster = parent?.cluster ?? { hasRules: false, isGone: false };
-    /** It is undefined if the cluster has not responded. @type {Promise<number | undefined>} */
+    /** It is undefined once it could not begin or end. @type {Promise<number | undefined>} */
     this.id = Promise.resolve(parent?.id)
       .then((scope) => post(url, "begin_scope", { scope, kind, from_startup: fromStartup }))
-      .then(({ result }) => result.scope, () => undefined);
+      .then(({ result }) => result.scope, (error) => this.#lose(error));
+  }
+
+  /**
+   * Gives up a scope that cannot begin or end. The test may have killed the cluster on purpose, so silence only gets a
+   * warning if there were rules.
+   * @param {Error} error
+   * @returns {undefined}
+   */
+  #lose(error) {
+    if (error instanceof ControlError || this.cluster.hasRules) warn(`klamm: cannot check the end of a test: ${error.message}`);
+    this.cluster.hasRules = false;
+    this.id = Promise.resolve(undefined);
   }
 
   /**
@@ -39,11 +51,8 @@ class Scope {
       const texts = (stops) => result.findings.filter((/** @type {any} */ each) => each.stops === stops).map((/** @type {any} */ each) => each.text);
       return { failures: texts(true), warnings: texts(false), report: result.report };
     } catch (error) {
-      const { message } = /** @type {Error} */ (error);
-      // The test may have killed the cluster on purpose.
-      if (this.cluster.hasRules) warn(`klamm: cannot check whether the fault rules have applied: ${message}`);
-      this.cluster.hasRules = false;
-      return { failures: [], warnings: [], report: message };
+      this.#lose(/** @type {Error} */ (error));
+      return { failures: [], warnings: [], report: /** @type {Error} */ (error).message };
     }
   }
 

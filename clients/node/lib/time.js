@@ -27,8 +27,7 @@ function resolvesWithin(promise, limitMs) {
   });
 }
 
-const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 /** Milliseconds since the epoch. */
 const now = () => performance.timeOrigin + performance.now();
 
-module.exports = { now, resolvesWithin, sleep, timeoutMs };
+module.exports = { now, resolvesWithin, timeoutMs };

@@ -93,7 +93,7 @@ test("a predicate polls, also with fake timers", async (t) => {
   const message = "records timed out after 0.2 s: topic late has 0 of 1 matching records, among 1 committed records; " +
     "the last one has the key null and the value 'milk'";
   await assert.rejects(cluster.records("late", { where: () => false, timeout: "200ms" }), { status: 408, message });
-  assert.equal((await cluster.report()).timeline.at(-1)?.text, message);
+  assert.match((await cluster.report()).timeline.at(-1)?.text ?? "", /^records topic=late .*failed: timed out after 0.2 s/);
   await assert.rejects(cluster.records("absent", { where: () => true, count: 0 }), { status: 404 });
 });
 

@@ -55,22 +55,6 @@ test("stop() repeats the checks outside a test", async (t) => {
   assert.match(await warningsOf(t, () => attached.stop()), /dead/);
 });
 
-test("a check with a predicate is repeated although its topic has records", async (t) => {
-  const attached = await attach(cluster.controlUrl);
-  await attached.produce("other", "tea");
-  assert.deepEqual(await attached.records("other", { where: () => false, count: 0, ...slow }), []);
-  await writeLate(cluster, "other");
-  assert.match(await warningsOf(t, () => attached.stop()), /with a predicate/);
-});
-
-test("a predicate that has matched is no check for absence", async (t) => {
-  const attached = await attach(cluster.controlUrl);
-  await attached.produce("other", "tea");
-  assert.notDeepEqual(await attached.records("other", { where: () => true, count: 0, ...slow }), []);
-  await writeLate(cluster, "other");
-  assert.equal(await warningsOf(t, () => attached.stop()), "");
-});
-
 test("a failed test leaves no check", async (t) => {
   await cluster.reset(slow);
   const running = watcherOf().begin(() => undefined);

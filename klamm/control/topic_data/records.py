@@ -189,10 +189,16 @@ def _shortage(topic: str, count: int, wanted: int, filtered: _Progress | None) -
     if filtered is None:
         return f"topic {topic} has {count} of {wanted} committed records"
     total, last = filtered.total, filtered.last
-    example = "" if last is None else f"; the last one has the key {last.key!r:.80} and the value {last.value!r:.200}"
+    example = ""
+    if last is not None:
+        example = f"; the last one has the key {_quoted(last.key):.80} and the value {_quoted(last.value):.200}"
     if last is not None and last.headers:
         example += f", with the headers {', '.join(name for name, _ in last.headers):.200}"
     return f"topic {topic} has {count} of {wanted} matching records, among {total} committed records{example}"
+
+
+def _quoted(data: bytes | None) -> str:
+    return "null" if data is None else repr(data[:1000].decode(errors="backslashreplace"))
 
 
 def schemas_of(context: NodeContext, subject: str = "decode") -> Schemas:

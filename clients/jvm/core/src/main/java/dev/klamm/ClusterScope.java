@@ -3,9 +3,13 @@ package dev.klamm;
 import java.net.URI;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
+import java.util.Set;
+import java.util.WeakHashMap;
 import java.util.concurrent.atomic.AtomicBoolean;
 
 /**
@@ -23,12 +27,14 @@ public final class ClusterScope {
     /** The end of a scope that has not passed starts its stopped nodes. */
     private static final Duration START_TIMEOUT = Duration.ofSeconds(120);
 
-    /** Null if the cluster has not responded. */
-    final Long id;
+    /** Null once it could not begin or end. */
+    volatile Long id;
     /** All scopes of a cluster share these flags. An attached cluster is not gone when it is closed. */
     final AtomicBoolean hasRules;
     final AtomicBoolean isClosed;
     final AtomicBoolean isGone;
+    /** The rules whose handles the tests still have. */
+    final Set<Fault> faults;
     private final URI url;
 
     /** Begins the scope for the calls outside tests. */
@@ -41,14 +47,24 @@ public final class ClusterScope {
         hasRules = parent == null ? new AtomicBoolean() : parent.hasRules;
         isClosed = parent == null ? new AtomicBoolean() : parent.isClosed;
         isGone = parent == null ? new AtomicBoolean() : parent.isGone;
-        Long begun = null;
+        faults = parent == null ? Collections.synchronizedSet(Collections.newSetFromMap(new WeakHashMap<>()))
+                : parent.faults;
         try {
-            begun = Json.number(Controls.at(url).call("begin_scope", "scope", parent == null ? null : parent.id,
+            id = Json.number(Controls.at(url).call("begin_scope", "scope", parent == null ? null : parent.id,
                     "kind", kind, "from_startup", fromStartup), "scope");
-        } catch (KlammException unavailable) {
-            // The test's own calls will fail too.
+        } catch (KlammException error) {
+            lose(error).ifPresent(Warnings::warn);
         }
-        id = begun;
+    }
+
+    /**
+     * Gives up a scope that cannot begin or end, and returns the warning. The test may have killed the cluster on
+     * purpose, so silence only gets one if there were rules.
+     */
+    private Optional<String> lose(KlammException error) {
+        id = null;
+        boolean matters = hasRules.getAndSet(false) || error instanceof ControlException;
+        return matters ? Optional.of("cannot check the end of a test: " + error.getMessage()) : Optional.empty();
     }
 
     /** Begins a test or a class within this scope. With {@code fromStartup}, it owns the rules given at startup. */
@@ -80,9 +96,7 @@ public final class ClusterScope {
             }
             return new Ending(ending.failures, ending.warnings, Json.string(result, "report"));
         } catch (KlammException error) {
-            if (hasRules.getAndSet(false)) { // the test may have killed the cluster on purpose
-                ending.warnings.add("cannot check whether the fault rules have applied: " + error);
-            }
+            lose(error).ifPresent(ending.warnings::add);
             return new Ending(ending.failures, ending.warnings, "klamm has no report: " + error.getMessage());
         }
     }

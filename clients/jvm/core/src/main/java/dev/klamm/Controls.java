@@ -11,6 +11,8 @@ import java.net.URI;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.OffsetDateTime;
+import java.util.ArrayList;
+import java.util.Comparator;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Locale;
@@ -361,8 +363,26 @@ public abstract class Controls {
         query.warnOfLosses();
         Map<String, Object> arguments = Json.withTypes(
                 decode.equals(false) ? query.arguments : Json.with(query.arguments, "decode", decode));
-        return predicate == null ? Json.objects(control("records", arguments))
-                : new RecordPoll(this, arguments).await(predicate);
+        return predicate == null ? Json.objects(control("records", arguments)) : readPages(arguments, predicate);
+    }
+
+    /** Reads a topic's new records until enough match. The predicate runs in the test, so klamm cannot apply it. */
+    private List<Map<String, Object>> readPages(Map<String, Object> query, Predicate<Map<String, Object>> predicate) {
+        int wanted = (Integer) query.getOrDefault("count", 1);
+        List<Map<String, Object>> matching = new ArrayList<>();
+        long cursor = 0;
+        do {
+            Map<String, Object> arguments = new LinkedHashMap<>(query);
+            arguments.putAll(Map.of("count", wanted, "cursor", cursor, "matched", matching.size()));
+            Consumer<String> onWarning = cursor == 0 ? Controls::warn : repeated -> { };
+            Map<String, Object> page = Json.object(guarded(() -> send("records", arguments, onWarning)));
+            if ((Boolean) page.get("is_first")) {
+                matching.clear();
+            }
+            Json.objects(page.get("records")).stream().filter(predicate).forEach(matching::add);
+            cursor = Json.number(page, "cursor");
+        } while (matching.size() < wanted);
+        return matching.stream().sorted(Comparator.comparingLong(row -> Json.number(row, "partition"))).toList();
     }
 
     /** Who has joined, left or was removed, and why the group has rebalanced. With null, for all groups. */

@@ -7,7 +7,7 @@ public final class Fault implements AutoCloseable {
     private final Controls controls;
     private final ClusterScope scope;
     private final long id;
-    /** The state at the rule's removal, or null. */
+    /** The state at the rule's removal or its cluster's close, or null. */
     private Map<String, Object> lastState;
     private boolean isChecked;
 
@@ -15,17 +15,16 @@ public final class Fault implements AutoCloseable {
         this.controls = controls;
         this.id = id;
         scope = controls.scope();
+        if (scope != null) {
+            scope.faults.add(this);
+        }
     }
 
     public long id() {
         return id;
     }
 
-    /**
-     * The number of requests to which the rule has applied, in the whole cluster.
-     *
-     * @throws IllegalStateException if the cluster is closed, and this handle has not removed the rule before
-     */
+    /** The number of requests to which the rule has applied, in the whole cluster. */
     public synchronized long hits() {
         if (lastState != null && isClusterClosed()) {
             return Json.number(lastState, "hits");
@@ -61,6 +60,13 @@ public final class Fault implements AutoCloseable {
         if (!lastState.get("failure").equals("") || isUnused && !(Boolean) lastState.get("is_optional")) {
             Controls.warnOfFailedClose(Json.string(lastState, "text"));
             throw new AssertionError(Json.string(lastState, "text"));
+        }
+    }
+
+    /** Keeps the hits readable, because the cluster is about to close. */
+    synchronized void saveState() {
+        if (lastState == null) {
+            lastState = controls.call("wait", "fault", id, "hits", 0);
         }
     }
 

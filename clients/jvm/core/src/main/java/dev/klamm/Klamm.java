@@ -328,6 +328,7 @@ public class Klamm extends Controls implements AutoCloseable {
                 failures.addAll(shown(ending));
             }
             Warnings.takeOutsideTests().filter(warned -> failures.isEmpty()).ifPresent(failures::add);
+            saveRuleStates();
         } finally {
             stopHost();
         }
@@ -337,6 +338,14 @@ public class Klamm extends Controls implements AutoCloseable {
                 throw error;
             }
             throw (RuntimeException) failures.get(0);
+        }
+    }
+
+    private void saveRuleStates() {
+        try {
+            List.copyOf(ownScope.faults).forEach(Fault::saveState);
+        } catch (KlammException unavailable) {
+            // The test may have killed the cluster on purpose.
         }
     }
 

@@ -79,10 +79,10 @@ class DataTest {
         assertEquals("milk", klamm.records(RecordQuery.of("late"), record -> true).get(0).valueText());
         var error = assertThrows(ControlException.class,
                 () -> klamm.within(Duration.ofMillis(200)).jsonRecords(RecordQuery.of("late"), row -> false));
-        assertEquals("records timed out after 0.2 s: topic late has 0 of 1 matching records, among 1 committed records"
-                + "; the last one has the key null and the value milk", error.getMessage());
+        assertTrue(error.getMessage().startsWith("records timed out after 0.2 s: topic late has 0 of 1 matching "
+                + "records, among 1 committed records; the last one has the key null and the value 'milk'"));
         assertEquals(408, error.status());
-        assertTrue(klamm.report().contains(error.getMessage()));
+        assertTrue(klamm.report().contains(" failed: timed out after 0.2 s: topic late has 0 of 1 matching"));
     }
 
     @Test

@@ -21,6 +21,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.Predicate;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.AfterTestExecutionCallback;
@@ -200,10 +201,13 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
         }
     }
 
-    /** Returns the innermost scope of the calling thread, as tests can run in parallel, or else the newest one. */
+    /**
+     * Returns the innermost scope that has started the calling thread, or beside which no other one runs. So a shared
+     * executor's call belongs to the only running test, or else to the class. Null if there is no such scope.
+     */
     private Use current() {
-        return scopes.stream().reduce((older, newer) ->
-                older.isOfThisThread() && !newer.isOfThisThread() ? older : newer).orElse(null);
+        Predicate<Use> isAlone = scope -> scopes.stream().allMatch(use -> use.isWithin(scope) || scope.isWithin(use));
+        return scopes.stream().filter(isAlone.or(Use::isOfThisThread)).reduce((outer, inner) -> inner).orElse(null);
     }
 
     private Use scopeOf(ExtensionContext context) {
@@ -224,7 +228,7 @@ public final class KlammExtension extends Klamm implements ParameterResolver,
 
     @Override
     protected void launched(Application application) {
-        current().applications.add(application);
+        Optional.ofNullable(current()).ifPresent(scope -> scope.applications.add(application));
     }
 
     /**

@@ -13,8 +13,8 @@ import java.util.function.BooleanSupplier;
 
 /** A running test or class, with its applications and its failures. Each cluster knows the rest. */
 class Scope {
-    /** The thread of the test that has started this thread, because a wait and an application run on their own. */
-    private static final ThreadLocal<Thread> TEST_THREAD = new InheritableThreadLocal<>();
+    /** The id of the test or class that has last begun on this thread, or that has started this thread. */
+    private static final ThreadLocal<String> OF_THREAD = new InheritableThreadLocal<>();
 
     /** JUnit's unique id. */
     final String id;
@@ -33,11 +33,11 @@ class Scope {
 
     Scope(String id) {
         this.id = id;
-        TEST_THREAD.set(thread);
+        OF_THREAD.set(id);
     }
 
     boolean isOfThisThread() {
-        return thread == TEST_THREAD.get();
+        return (OF_THREAD.get() + "/").startsWith(id + "/");
     }
 
     boolean hasPassed() {

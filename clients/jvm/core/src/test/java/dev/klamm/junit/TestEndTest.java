@@ -20,8 +20,11 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.CyclicBarrier;
+import java.util.concurrent.Executors;
+import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
@@ -76,16 +79,8 @@ class TestEndTest {
 
         @Test
         void cCheckIsTooEarly() {
-            klamm.produce("dead", "tea");
-            klamm.records(RecordQuery.of("dead").count(0), record -> false);
+            klamm.checkMaxRecords("dead", 0);
             writeLate(klamm, "dead");
-        }
-
-        @Test
-        void cPredicateHasMatched() {
-            klamm.produce("matched", "tea");
-            assertEquals(1, klamm.records(RecordQuery.of("matched").count(0), record -> true).size());
-            writeLate(klamm, "matched");
         }
 
         @Test
@@ -194,11 +189,21 @@ class TestEndTest {
         static Klamm klamm;
         static CyclicBarrier together;
         static CountDownLatch othersHaveEnded;
+        static ThreadPoolExecutor shared;
 
         static void prepare(Klamm cluster) {
             klamm = cluster;
+            shared = (ThreadPoolExecutor) Executors.newFixedThreadPool(1);
+            shared.prestartAllCoreThreads();
             together = new CyclicBarrier(4);
             othersHaveEnded = new CountDownLatch(3);
+        }
+
+        /** The rule of the shared executor has not ended with any test. */
+        static void checkTheClass() {
+            shared.shutdown();
+            assertEquals(List.of(), klamm.recover().nodes());
+            assertEquals(1, ((List<?>) ((Map<?, ?>) klamm.control("clear", Map.of())).get("rules")).size());
         }
 
         private static void meet() throws Exception {
@@ -227,7 +232,7 @@ class TestEndTest {
 
         @Test
         void isClean() throws Exception {
-            act(() -> klamm.produce("other", "tea"));
+            act(() -> CompletableFuture.runAsync(() -> klamm.fault(Rule.count().optional()), shared).join());
         }
 
         @Test
@@ -252,7 +257,7 @@ class TestEndTest {
 
         @AfterAll
         static void check() {
-            assertEquals(List.of(), extension.recover().nodes());
+            checkTheClass();
         }
     }
 
@@ -265,8 +270,10 @@ class TestEndTest {
 
         @AfterAll
         static void close() {
-            try (Klamm closed = klamm) {
-                assertEquals(List.of(), closed.recover().nodes());
+            try {
+                checkTheClass();
+            } finally {
+                klamm.close();
             }
         }
     }
