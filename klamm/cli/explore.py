@@ -23,7 +23,7 @@ from klamm.system.plain_text import plain
 _EPILOG: Final = """\
 The command gets the cluster's address in KAFKA_BOOTSTRAP_SERVERS, and in place of {bootstrap_servers}.
 
-Exit status: 0 nothing fails, 1 a finding or gap fails, 2 the application cannot be explored or no fault has struck.
+Exit status: 0 nothing fails, 1 a finding or gap fails, 2 the application cannot be explored or nothing was judged.
 
 examples:
   klamm explore --seed orders.toml -- python billing.py
@@ -114,7 +114,7 @@ def run(given: argparse.Namespace) -> int:
     from klamm.explore import html, progress, text
     from klamm.explore.command_search import explore
     from klamm.explore.policy import NOTHING_TESTED, Policy, read_accepted, read_fail_on
-    from klamm.explore.summary import has_failed, has_struck, summarize
+    from klamm.explore.summary import has_failed, summarize, why_untested
     from klamm.system.processes import interrupt_once_on_stop
     from klamm.testing import ClusterError, KlammWarning
 
@@ -125,13 +125,13 @@ def run(given: argparse.Namespace) -> int:
         options = _options(args)
         accepted = read_accepted("--accept", args.accept)
         policy = Policy(accepted, args.exactly_once, args.strict, read_fail_on(args.fail_on))
-        options = options._replace(failing=policy.failing)
+        options = options._replace(policy=policy)
         replay_of = partial(_replay, given)
         interrupt_once_on_stop()
         warnings.simplefilter("ignore", KlammWarning)  # these warnings concern klamm's own control calls
         with progress.on_standard_error() as display:
-            search = explore(options, args.replay or (), text.announcing(display, policy, replay_of))
-        summary = summarize(search, policy, replay_of)
+            search = explore(options, args.replay or (), text.announcing(display, replay_of))
+        summary = summarize(search, replay_of)
         try:
             sys.stdout.write(text.report(summary, has_timelines=bool(args.replay)))
         finally:  # the reader of standard output may be gone
@@ -149,9 +149,11 @@ def run(given: argparse.Namespace) -> int:
         return report("interrupted", _INTERRUPTED)
     if search.is_interrupted:
         return report("interrupted", _INTERRUPTED)
-    if not has_struck(summary) and NOTHING_TESTED not in accepted:
-        return report("no fault has struck, so nothing was tested", 2)
-    return int(has_failed(summary))
+    if has_failed(summary):
+        return 1
+    if (reason := why_untested(search)) and NOTHING_TESTED not in accepted:
+        return report(f"{reason}, so nothing was tested. To pass anyway, --accept the line 'untested everything'", 2)
+    return 0
 
 
 def _with_settings_file(given: argparse.Namespace) -> argparse.Namespace:

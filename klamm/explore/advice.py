@@ -184,6 +184,7 @@ _FAILED_CALLS: Final = (
     Kind.CUT_REQUEST,
     Kind.CUT_RESPONSE,
     Kind.ERROR_STATUS,
+    Kind.REFUSED_SCHEMA,
 )
 
 

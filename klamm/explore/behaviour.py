@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.libraries import library_of
-from klamm.explore.history import requests_of
+from klamm.explore.history import has_served_schemas, requests_of
 from klamm.explore.names import Naming
 from klamm.explore.options import AUTO_COMMIT_S
 from klamm.tuples import NamedTuple
@@ -58,6 +58,8 @@ class Behaviour(NamedTuple):
     is_share_member: bool = False
     is_transactional: bool = False
     commits_in_transaction: bool = False
+    commits_only_in_transactions: bool = False
+    looks_up_schemas: bool = False
     starts_at_latest: bool = False
     is_batch: bool = False
     """Whether it has exited by itself."""
@@ -144,6 +146,8 @@ def observe(cluster: Cluster, seeded: Iterable[str], *, is_batch: bool, ignored:
         is_share_member=any(each.api == "ShareFetch" for each in fetches),
         is_transactional=bool(requests_of(cluster, "EndTxn")),
         commits_in_transaction=any(each.api == "TxnOffsetCommit" for each in commits),
+        commits_only_in_transactions={each.api for each in commits} == {"TxnOffsetCommit"},
+        looks_up_schemas=has_served_schemas(cluster),
         starts_at_latest=_has_skipped_input(fetches, inputs),
         is_batch=is_batch,
         is_streams=any(map(is_from_streams, fetches)),

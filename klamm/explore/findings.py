@@ -214,6 +214,8 @@ class Explanation:
                 return "The application never acknowledged the last item."
             case Reason.STILL_DIVERTS:
                 return "Even input from after the fault became dead letters, so the application may never recover."
+            case Reason.CANNOT_RESTART if self._run.processes.exits:
+                return "The application crashed, and its restart may have kept the old consumer's position."
             case Reason.TOO_EARLY:
                 return "klamm stopped the application before it had finished its work."
         return "The test ended before the application had finished its work."

@@ -11,6 +11,7 @@ from klamm.client.routing import send_to_coordinator
 from klamm.control.errors import ControlError
 from klamm.control.reporting.report import timeline_entries
 from klamm.control.requests.listing import request_facts
+from klamm.control.tracking.failure_log import recorded_rows
 from klamm.control.tracking.timeline import Entry, Event, note
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.describe_groups import DescribeGroupsRequest
@@ -18,6 +19,7 @@ from klamm.system import real_time
 from klamm.testing.calls import send_unlisted
 
 if TYPE_CHECKING:
+    from klamm.control.call import ControlCall
     from klamm.control.requests.decoding import Request
     from klamm.testing import Cluster
 
@@ -39,6 +41,16 @@ def requests_of(cluster: Cluster, api: str, *, since: float | None = None) -> li
     facts: tuple[list[Request], object] = send_unlisted(cluster, request_facts, api=api, since=since).result
     requests, _ = facts
     return requests
+
+
+def has_served_schemas(cluster: Cluster) -> bool:
+    """Return whether a client has looked up a record's schema in the registry."""
+    requests = send_unlisted(cluster, _served_requests).result
+    return any(method == "GET" and path.startswith("/schemas/") for _, method, path, _ in requests)
+
+
+async def _served_requests(call: ControlCall) -> list[tuple[str, str, str, int]]:
+    return [row["request"] for row in (await recorded_rows(call.cluster, 0))["served"]]
 
 
 def add_event(cluster: Cluster, event: Event, text: str) -> None:

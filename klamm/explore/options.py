@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from klamm.control.seed import Seed
+from klamm.explore.policy import Policy
 from klamm.tuples import NamedTuple
 
 APPLICATION: Final = "application"
@@ -60,8 +61,7 @@ class Options(NamedTuple):
     outage_s: float = 5
     budget_s: float = 0
     is_quick: bool = False
-    failing: Collection[str] = ()
-    """The verdicts that fail the exploration. `lost` and `stuck` do so even if not listed."""
+    policy: Policy = Policy()
     stall_s: float | None = None
     """How long a dependency stays silent, if the user has given `--outage`."""
 

@@ -15,7 +15,7 @@ Accepted = Collection[tuple[str, str]]
 """Known findings as (verdict, fault) pairs, and known gaps as ("untested", subject) pairs."""
 UNTESTED: Final = "untested"
 NOTHING_TESTED: Final = UNTESTED, "everything"
-"""Accepts an exploration in which no fault has struck."""
+"""Accepts an exploration that has judged nothing."""
 ORDER: Final = "order"
 """The subject of the gap that the order of the output is not tested."""
 
@@ -30,7 +30,6 @@ class Policy(NamedTuple):
 
     @property
     def failing(self) -> list[str]:
-        """The value of `Options.failing`."""
         return [*filter(self.fails_for, FINDINGS)]
 
     def fails_for(self, verdict: Verdict) -> bool:

@@ -23,6 +23,7 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from klamm.explore.behaviour import Behaviour
     from klamm.explore.outputs import Expectation
+    from klamm.explore.policy import Policy
     from klamm.explore.run import Run
     from klamm.observations.facts import Observation
 
@@ -34,7 +35,7 @@ class Listener(NamedTuple):
     """`on_progress` gets the number of faults that are done, and their total. `on_finding` gets each finding."""
 
     on_progress: Callable[[int, int], None] = lambda done, total: None
-    on_finding: Callable[[faults.Fault, Outcome], None] = lambda fault, outcome: None
+    on_finding: Callable[[faults.Fault, Outcome, Policy], None] = lambda fault, outcome, policy: None
 
 
 NO_LISTENER: Final = Listener()
@@ -97,12 +98,17 @@ class Search:
         self._deadline_s = deadline_s
         self.plan = faults.plan(baseline.behaviour, baseline.abilities, baseline.options)
         options = baseline.options
-        chosen = [each for each in self.plan.usual if not options.is_quick or is_quick(each, options.failing)]
+        self.policy = options.policy
+        # A transaction does not cover output outside Kafka, where a duplicate may be expected.
+        if baseline.behaviour.commits_only_in_transactions and not options.has_outside_output:
+            self.policy = self.policy._replace(is_exactly_once=True)
+        failing = self.policy.failing
+        chosen = [each for each in self.plan.usual if not options.is_quick or is_quick(each, failing)]
         self.faults = [self._named(name) for name in replay] or chosen
         """The faults that are tried in any case."""
         self._waiting = [_Task(place, fault) for place, fault in enumerate(self.faults)]
         if not replay:
-            self._waiting.sort(key=lambda task: (not is_quick(task.fault, options.failing), rank(task.fault)))
+            self._waiting.sort(key=lambda task: (not is_quick(task.fault, failing), rank(task.fault)))
             for fault in self.plan.deeper:
                 self._waiting.append(_Task(len(self._waiting), fault, is_deeper=True))
         self.is_interrupted = False
@@ -143,7 +149,7 @@ class Search:
                     self._running.remove(fault.name)
                     self._changed.notify_all()
             if outcome.verdict in FINDINGS and not self.is_replay:  # a replay prints all of it in a moment
-                listener.on_finding(fault, outcome)
+                listener.on_finding(fault, outcome, self.policy)
             done = len(self.outcomes)
             listener.on_progress(done, done + len(self.untried))
 
@@ -172,11 +178,11 @@ class Search:
         """Try a fault, and then its second form unless it has failed. Returns the more telling outcome."""
         outcome = self._confirmed(fault)
         is_enough_for_quick = self.baseline.options.is_quick and outcome.verdict not in _REMEDIES
-        if fault.second_form is None or self._fails(outcome.verdict) or is_enough_for_quick:
+        if fault.second_form is None or self.policy.fails_for(outcome.verdict) or is_enough_for_quick:
             return outcome
         second = self._confirmed(fault.second_form)
         is_first_finding = second.verdict in FINDINGS and outcome.verdict not in FINDINGS
-        return second if self._fails(second.verdict) or is_first_finding else outcome
+        return second if self.policy.fails_for(second.verdict) or is_first_finding else outcome
 
     def _confirmed(self, fault: faults.Fault) -> Outcome:
         """Make a run, and repeat it if it has a finding that fails. One that does not come again is no finding."""
@@ -205,13 +211,12 @@ class Search:
                 return second
         return self._conclusive(fault)
 
-    def _fails(self, verdict: Verdict) -> bool:
-        return verdict in FAILURES or verdict in self.baseline.options.failing
-
     def _needs_confirmation(self, outcome: Outcome) -> bool:
         if outcome.verdict not in FINDINGS or outcome.verdict in _SELF_EVIDENT:
             return False
-        return any(self._fails(each) and each not in _SELF_EVIDENT for each in (outcome.verdict, *outcome.also))
+        return any(
+            self.policy.fails_for(each) and each not in _SELF_EVIDENT for each in (outcome.verdict, *outcome.also)
+        )
 
     @cached_property
     def _hangs_without_a_fault(self) -> bool:

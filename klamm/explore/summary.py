@@ -67,9 +67,9 @@ class Summary(TypedDict):
     gaps: list[GapJson]
 
 
-def summarize(search: Search, policy: Policy, replay_of: Callable[[str], str]) -> Summary:
+def summarize(search: Search, replay_of: Callable[[str], str]) -> Summary:
     """Return the findings, worst first, all runs and the gaps. `replay_of` returns the command that repeats a fault."""
-    baseline = search.baseline
+    baseline, policy = search.baseline, search.policy
     outcomes = search.outcomes
     faults = search.plan.by_name
     found = sorted(
@@ -142,6 +142,8 @@ def _gaps(search: Search, policy: Policy, findings: Sequence[FindingJson]) -> It
 
 def _notes(search: Search, policy: Policy) -> Iterator[str]:
     yield from search.baseline.notes
+    if policy.is_exactly_once and not search.baseline.options.policy.is_exactly_once:
+        yield "The application commits its offsets in transactions, so a duplicate fails, as with --exactly-once."
     if search.is_interrupted:
         yield f"The search was interrupted. Faults not tried: {len(search.untried)}."
     known = {*search.plan.by_name, *(gap.subject for gap in search.plan.gaps)}
@@ -189,8 +191,17 @@ def _way_to_deeper_faults(search: Search) -> str:
     return "a larger --budget" if options.budget_s else "--budget"
 
 
-def has_struck(summary: Summary) -> bool:
-    return any(each["verdict"] != Verdict.NOT_REACHED for each in summary["runs"])
+def why_untested(search: Search) -> str:
+    """Return why a search has judged nothing, or "". A replay only has to reach its fault."""
+    verdicts, baseline = {each.verdict for each in search.outcomes}, search.baseline
+    if verdicts <= {Verdict.NOT_REACHED}:
+        return "no fault has struck"
+    if search.is_replay:
+        return ""
+    if verdicts.isdisjoint((*FINDINGS, Verdict.PASSED)):
+        return "no run has a verdict"
+    has_output = baseline.expectation.topics or baseline.options.check is not None
+    return "" if has_output or search.policy.accepts(UNTESTED, "output") else "klamm has no output to compare"
 
 
 def has_failed(summary: Summary) -> bool:

@@ -41,10 +41,10 @@ def report(summary: Summary, *, has_timelines: bool, option: str = "--replay") -
     return "".join(f"{plain(line)}\n" for line in [*lines, "", totals(summary)])
 
 
-def announcing(display: Display, policy: Policy, replay_of: Callable[[str], str]) -> Listener:
+def announcing(display: Display, replay_of: Callable[[str], str]) -> Listener:
     """Return a listener that shows the search's progress, and each finding as soon as it is confirmed."""
 
-    def on_finding(fault: Fault, outcome: Outcome) -> None:
+    def on_finding(fault: Fault, outcome: Outcome, policy: Policy) -> None:
         display.write(_announcement(finding_of(fault, outcome, policy, replay_of(fault.name))))
 
     return Listener(display.update, on_finding)

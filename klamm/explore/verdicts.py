@@ -238,6 +238,9 @@ def _judge_completed(run: RunFacts) -> Judgement:
     if may_still_come and last.end is WaitEnd.SEEMED_DONE:
         return Judgement(Verdict.UNFINISHED, Reason.TOO_EARLY)
     verdict = judge_output(run.output)
+    # A restarted object keeps its consumer, which is already past the record that a new process would get again.
+    if run.has_crashed and not run.can_restart and verdict is Verdict.PASSED:
+        return Judgement(Verdict.UNFINISHED, Reason.CANNOT_RESTART)
     if verdict is Verdict.LOST:
         return Judgement(verdict)
     # A job may leave work for its next start. But in production, nobody restarts a service that is still alive.

@@ -43,9 +43,16 @@ def verdict(expectation, output, kind="kill-after-write", odd_records=0, has_cra
 
 def run_command(arguments, search):
     """Run `klamm explore` in this process, with `search` in place of the runs. Returns the exit status."""
+
+    def with_policy(options, replay, _):
+        done = search(options, replay)
+        if done.baseline.options.policy != options.policy:  # a search that was made before the arguments were read
+            done.policy = options.policy
+        return done
+
     explore.add_arguments(parser := argparse.ArgumentParser())
     with (
-        mock.patch("klamm.explore.command_search.explore", lambda options, replay, _: search(options, replay)),
+        mock.patch("klamm.explore.command_search.explore", with_policy),
         mock.patch("klamm.system.processes.interrupt_on_stop"),
     ):
         return explore.run(parser.parse_args([str(each) for each in arguments]))

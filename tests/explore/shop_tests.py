@@ -54,6 +54,29 @@ def test_buggy_function(cluster):
         producer.flush()
 
 
+class Billing:
+    def __init__(self, config):
+        settings = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+        self.consumer = Consumer(config | settings)
+        self.consumer.subscribe(["orders"])
+        self.producer, self.stopped = Producer(config), threading.Event()
+
+    def run(self):
+        while not self.stopped.is_set():
+            if (record := self.consumer.poll(0.05)) is not None and not record.error():
+                self.producer.produce("invoices", json.dumps({"order": json.loads(record.value())["id"]}))
+                self.producer.flush()
+                self.consumer.commit(record, asynchronous=False)
+        self.consumer.close()
+
+
+def test_an_object(klamm_cluster):
+    klamm_cluster.produce("orders", values=ORDERS)
+    billing = Billing(klamm_cluster.client_config)
+    with klamm_cluster.run(billing.run, stop=billing.stopped.set):
+        klamm_cluster.records("invoices", count=3)
+
+
 def test_buggy_command(klamm_cluster):
     klamm_cluster.produce("orders", values=ORDERS)
     with klamm_cluster.run([sys.executable, "billing.py"]):

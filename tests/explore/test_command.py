@@ -33,6 +33,15 @@ def test_duplicates_fail_with_exactly_once(project):
     assert verdicts(project, *arguments) == (1, {"kill-after-write:invoices": "duplicated"})
 
 
+@pytest.mark.parametrize(("mode", "expected"), [("hasty", (1, "lost")), ("patient", (0, "passed"))])
+def test_the_registry_fails_once(project, mode, expected):
+    schema = """[[schemas]]\nsubject = "orders-value"\ntype = "JSON"\nschema = '{"type": "object"}'\n"""
+    (project / "orders.toml").write_text(schema + (project / "orders.toml").read_text())
+    arguments = ["--registry", "0", "--quiet", "0.5", "--replay", "refused-schema"]
+    status, found = verdicts(project, *arguments, "--", sys.executable, "typed.py", mode)
+    assert (status, found["refused-schema"]) == expected
+
+
 def test_a_check_judges_output_that_is_not_in_kafka(project):
     check = 'test "$(sort -u "$KLAMM_RUN_DIR/orders" | wc -l)" -eq 6'
     replays = ["--replay", "kill-after-commit", "--replay", "kill-before-commit"]

@@ -59,6 +59,7 @@ RUNS = {
     "a hang and a loss": (run(SILENT, SILENT, output=SHORT, help=CURED), "lost"),
     "a row is missing after a short wait": (run(QUIET, QUIET, output=SHORT), "unfinished TOO_EARLY"),
     "a task cannot be restarted": (run(SILENT, output=SHORT, can_restart=False), "unfinished CANNOT_RESTART"),
+    "an object is restarted": (run(has_crashed=True, can_restart=False), "unfinished CANNOT_RESTART crashed"),
     "a task has passed a record": (run(SKIPPED, output=SHORT, can_restart=False), "lost"),
     "a concurrent call hangs": (run(has_hung_call=True), "unfinished HUNG_CALL"),
     "it never stops diverting": (run(diverts_further_input=True), "unfinished STILL_DIVERTS"),

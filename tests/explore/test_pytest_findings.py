@@ -30,3 +30,8 @@ def test_faults_find_topics_with_random_names(tmp_path):
     status, output = run_pytest(tmp_path, "-k", "test_random_names", "--klamm-replay", "refused-write:invoices-*")
     assert status == 1
     assert "\nlost refused-write:invoices-*\n" in output
+
+
+def test_a_restarted_object_does_not_show_that_a_bad_record_is_passed(tmp_path):
+    _, output = run_pytest(tmp_path, "-k", "test_an_object", "--klamm-replay", "garbage:orders")
+    assert "Not tested: garbage:orders\n" in output and "may have kept the old" in output

@@ -10,6 +10,7 @@ import pytest
 from klamm.explore.findings import Outcome
 from klamm.explore.options import ExploreError, Options
 from klamm.explore.outputs import Expectation
+from klamm.explore.policy import Policy
 from klamm.explore.progress import ProgressLog
 from klamm.explore.search import Baseline, Listener, Search
 from klamm.explore.traffic import Protocol, Traffic
@@ -106,8 +107,12 @@ def test_topics_without_faults_and_output_that_cannot_be_judged_are_gaps():
 def status(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
-    def run(script, *arguments, others="passed"):
-        return run_command([*arguments, "--", "app"], lambda _, replay: searched(script, replay, others=others)[0])
+    def run(script, *arguments, others="passed", baseline=BASELINE):
+        def search(options, replay):
+            chosen = baseline._replace(options=baseline.options._replace(policy=options.policy))
+            return searched(script, replay, baseline=chosen, others=others)[0]
+
+        return run_command([*arguments, "--", "app"], search)
 
     return run
 
@@ -151,6 +156,22 @@ def test_it_is_an_error_if_no_fault_has_struck(status, capsys):
     assert "Tested: 0 faults have struck." in output and "no fault has struck" in error
     Path("accepted").write_text("untested everything\n")
     assert status({}, "--accept", "accepted", others="not_reached") == 0
+
+
+def test_having_judged_nothing_is_no_pass(status, capsys):
+    assert status({}, others="unknown") == 2
+    blind = BASELINE._replace(expectation=Expectation([{}, {}]))
+    assert status({}, baseline=blind) == 2 and "no output to compare" in capsys.readouterr().err
+    assert status({REFUSED: "stuck"}, baseline=blind) == 1
+    Path("accepted").write_text("untested output\n")
+    assert status({}, "--accept", "accepted", baseline=blind) == 0
+
+
+def test_offsets_in_transactions_make_a_duplicate_fail(status):
+    transactional = BASELINE._replace(behaviour=BILLING._replace(commits_only_in_transactions=True))
+    with_database = transactional._replace(options=Options(output="true"))
+    found = [status({REFUSED: "duplicated"}, baseline=each) for each in (BASELINE, transactional, with_database)]
+    assert found == [0, 1, 0]
 
 
 def test_the_replay_command_has_the_options_but_no_secrets(status):
@@ -270,14 +291,14 @@ def test_the_faults_of_a_quick_search_come_first_in_a_whole_one_and_the_others_a
 
 def test_a_quick_search_looks_for_duplicates_only_if_they_fail():
     assert "kill-after-write:invoices" not in searched({}, baseline=with_options(is_quick=True))[1]
-    failing = with_options(is_quick=True, failing=["duplicated"])
+    failing = with_options(is_quick=True, policy=Policy(fail_on=["duplicated"]))
     assert "kill-after-write:invoices" in searched({}, baseline=failing)[1]
 
 
 def test_only_a_finding_that_fails_needs_a_second_run():
     script = {REFUSED: "duplicated"}
     assert searched(script)[1].count(REFUSED) == 1
-    assert searched(script, baseline=with_options(failing=["duplicated"]))[1].count(REFUSED) == 2
+    assert searched(script, baseline=with_options(policy=Policy(fail_on=["duplicated"])))[1].count(REFUSED) == 2
 
 
 def test_a_finding_is_announced_before_the_next_fault_but_not_before_it_is_confirmed():
@@ -288,7 +309,7 @@ def test_a_finding_is_announced_before_the_next_fault_but_not_before_it_is_confi
         is_found = fault.name == REFUSED or (fault.name == "garbage:orders" and events.count(fault.name) == 1)
         return Outcome(fault.name, "lost" if is_found else "passed", "", "")
 
-    Search(BASELINE, once, ()).work(Listener(on_finding=lambda fault, _: events.append(f"found {fault.name}")))
+    Search(BASELINE, once, ()).work(Listener(on_finding=lambda fault, *_: events.append(f"found {fault.name}")))
     assert events[:3] == [REFUSED, REFUSED, f"found {REFUSED}"] and "found garbage:orders" not in events
 
 

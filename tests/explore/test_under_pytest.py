@@ -19,7 +19,7 @@ def test_output_that_comes_long_after_its_commit_is_not_lost(tmp_path):
 def test_a_session_in_which_no_fault_strikes_fails(tmp_path, arguments, totals):
     status, output = run_pytest(tmp_path, "--klamm-explore", "-k", "test_without", *arguments)
     assert status == 1
-    assert "no fault has struck, so nothing was tested" in output and f"= {totals}, " in output
+    assert "so nothing was tested" in output and f"= {totals}, " in output
 
 
 def test_a_session_in_which_no_fault_strikes_can_be_accepted(tmp_path):

@@ -19,6 +19,7 @@ class Kind(StrEnum):
     REFUSED_PARTITION = "refused-partition"
     REFUSED_WRITE_AND_COMMIT = "refused-write-and-commit"
     REFUSED_FETCH = "refused-fetch"
+    REFUSED_SCHEMA = "refused-schema"
     LOST_RESPONSE = "lost-response"
     KILL_BEFORE_WRITE = "kill-before-write"
     KILL_AFTER_WRITE = "kill-after-write"

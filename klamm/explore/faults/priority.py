@@ -20,6 +20,7 @@ _MOST_PRODUCTIVE: Final = (
     Kind.TOMBSTONE,
     # Each of these shows a bug that the faults above cannot show.
     Kind.ERROR_STATUS,
+    Kind.REFUSED_SCHEMA,
     Kind.CUT_REQUEST,
     Kind.ODD_FIELD,
     Kind.GRACEFUL_STOP,

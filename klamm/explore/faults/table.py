@@ -100,7 +100,7 @@ def plan(behaviour: Behaviour, abilities: Abilities, options: Options) -> Plan:
     for topic in between[:_TOPICS_MAX]:
         usual += table.at_commits_between(topic)
     usual += [*table.in_the_group(), *table.at_the_brokers(outputs), *table.at_the_disk()]
-    usual += table.with_items()
+    usual += [*table.at_the_registry(), *table.with_items()]
     for name in options.dependencies:
         usual += table.at_a_dependency(name)
     for topic in behaviour.inputs[:_TOPICS_MAX]:
@@ -424,6 +424,12 @@ class _Table:
         yield Fault(Kind.EMPTY_DISK, "", text, outages.empty_the_disk, obstacle=obstacle)
 
     # -- dependencies --
+
+    def at_the_registry(self) -> Iterator[Fault]:
+        if self._behaviour.looks_up_schemas and self._behaviour.inputs:
+            aim = Aim({"api": "SchemaRegistry", "method": "GET", "path": "/schemas/*"})
+            text = f"refused the first lookup of a schema in the registry with status {ERROR_STATUS}"
+            yield Fault(Kind.REFUSED_SCHEMA, "", text, partial(at_requests.refuse, str(ERROR_STATUS), aim))
 
     def at_a_dependency(self, name: str) -> Iterator[Fault]:
         traffic = self._abilities.traffic[name]

@@ -18,6 +18,7 @@ from klamm.explore.under_pytest.repetition import Repetition
 from klamm.explore.verdicts import Verdict
 
 if TYPE_CHECKING:
+    from klamm.explore.policy import Policy
     from klamm.explore.under_pytest.first_run import Follower, Script
     from klamm.explore.under_pytest.run_in_test import RunInTest
 
@@ -40,12 +41,12 @@ class _KeepsWriting(Exception):
 class Exploration:
     """`repeat` runs the test once with a follower, and returns whether the test has passed."""
 
-    def __init__(self, script: Script, repeat: Callable[[Follower], bool]) -> None:
+    def __init__(self, script: Script, policy: Policy, repeat: Callable[[Follower], bool]) -> None:
         self._script = script
         self._repeat = repeat
         # The test's own pauses are no sign that the application is stuck.
         patience_s = Options().patience_s + script.duration_s
-        self._options = Options(engine=script.engine, patience_s=patience_s)
+        self._options = Options(engine=script.engine, patience_s=patience_s, policy=policy)
 
     def learn(self) -> Baseline:
         """Make the clean runs. Raises ExploreError."""

@@ -16,7 +16,7 @@ from klamm.explore.options import ExploreError
 from klamm.explore.policy import NOTHING_TESTED, Policy, read_accepted
 from klamm.explore.progress import Display, ProgressLog
 from klamm.explore.search import Search
-from klamm.explore.summary import has_failed, has_struck, summarize
+from klamm.explore.summary import has_failed, summarize, why_untested
 from klamm.explore.under_pytest.exploration import Exploration
 from klamm.explore.under_pytest.first_run import FirstRun, Follower, Script
 from klamm.system.command_lines import join_command
@@ -37,11 +37,11 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 class _Result(NamedTuple):
-    """The text of a test's exploration, whether that fails the test, and whether a fault has struck."""
+    """The text of a test's exploration, whether that fails the test, and whether it has judged anything."""
 
     text: str
     is_failure: bool
-    has_struck: bool = False
+    has_judged: bool = False
 
 
 class Explorer:
@@ -53,7 +53,7 @@ class Explorer:
         self._results: list[str] = []
         self._has_run = False
         self._has_explored = False
-        self._has_struck = False
+        self._has_judged = False
         self._follower: Follower | None = None
 
     @pytest.hookimpl(tryfirst=True)
@@ -68,7 +68,7 @@ class Explorer:
                 item.ihook.pytest_timeout_cancel_timer(item=item)
             result = self._explore(item, first.script)
             (call,) = (report for report in reports if report.when == "call")
-            vars(call).update(klamm_explore=result.text, klamm_has_struck=result.has_struck)  # xdist sends these along
+            vars(call).update(klamm_explore=result.text, klamm_has_judged=result.has_judged)  # xdist sends these along
             if result.is_failure:
                 call.outcome = "failed"
                 call.longrepr = result.text
@@ -93,8 +93,7 @@ class Explorer:
             return _Result("No fault applies: no client reads what the test writes, or writes an output.\n", False)
         if not script.has_application:
             return _Result(f"--klamm-replay: there is no fault {self._replay} for this test; its faults are none", True)
-        policy = self._policy
-        exploration = Exploration(script, lambda follower: _has_passed(self._repeat(item, follower)))
+        exploration = Exploration(script, self._policy, lambda follower: _has_passed(self._repeat(item, follower)))
         try:
             baseline = exploration.learn()
         except (ExploreError, testing.ClusterError) as error:
@@ -108,10 +107,10 @@ class Explorer:
             search.work()
         else:
             log = ProgressLog(reporter.write_line)
-            search.work(text.announcing(Display(log.update, log.write), policy, replay_of))
-        summary = summarize(search, policy, replay_of)
+            search.work(text.announcing(Display(log.update, log.write), replay_of))
+        summary = summarize(search, replay_of)
         shown = text.report(summary, has_timelines=bool(self._replay), option="--klamm-replay")
-        return _Result(shown, has_failed(summary), has_struck(summary))
+        return _Result(shown, has_failed(summary), has_judged=not why_untested(search))
 
     def _repeat(self, item: pytest.Item, follower: Follower) -> list[pytest.TestReport]:
         """Run a test, and tear down all its fixtures: the next repetition needs a new cluster, even a shared one."""
@@ -142,13 +141,13 @@ class Explorer:
         self._has_run = True
         if shown := getattr(report, "klamm_explore", ""):
             self._has_explored = True
-            self._has_struck |= getattr(report, "klamm_has_struck", False)
+            self._has_judged |= getattr(report, "klamm_has_judged", False)
             if report.passed:
                 self._results.append(f"{report.nodeid}\n{shown}")
 
     @property
     def _fails_as_untested(self) -> bool:
-        return self._has_run and not self._has_struck and NOTHING_TESTED not in self._policy.accepted
+        return self._has_run and not self._has_judged and NOTHING_TESTED not in self._policy.accepted
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         is_worker = hasattr(session.config, "workerinput")  # of xdist, which sees only some of the tests
@@ -159,7 +158,7 @@ class Explorer:
         if not self._has_explored:
             self._results.append("No test was explored: only tests that use klamm's fixtures and pass can be.")
         if self._fails_as_untested:
-            self._results.append("The exploration has failed: no fault has struck, so nothing was tested.")
+            self._results.append("The exploration has failed: no test's output was judged, so nothing was tested.")
         if self._results:
             terminalreporter.section("klamm explore")
             terminalreporter.write_line("\n".join(self._results))
