@@ -10,11 +10,12 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from klamm.faults import rules
+from klamm.faults.first_batches import FirstBatches, sequences_of
 from klamm.faults.item_errors import SENT_WITHOUT_ITEMS, ItemErrors, failing_items
 from klamm.faults.items import Item, items_of, items_text
 from klamm.faults.sessions import FetchSessionTracker
 from klamm.kproto import apis
-from klamm.kproto.errors import name_of
+from klamm.kproto.errors import info, name_of
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -107,10 +108,12 @@ class RuleSet:
     ) -> None:
         self._entropy, self._names = entropy, names
         self.sessions = sessions or FetchSessionTracker()
+        self._first_batches = FirstBatches()
         self.replace(initial_rules)
 
     def replace(self, new_rules: Sequence[Rule]) -> None:
         self.rules = list(new_rules)
+        self._first_batches.keep_only(self.rules)
         for rule in new_rules:
             rule.seed_from(self._entropy)
 
@@ -137,6 +140,26 @@ class RuleSet:
             else:
                 match.candidates.append(Candidate(rule, None))
         return match
+
+    def with_batches_behind(
+        self, connection_id: int, request: MatchedRequest, match: RuleMatch, applied: list[Candidate]
+    ) -> tuple[RuleMatch, list[Candidate]]:
+        """Add to the result of `decide` the batches that follow a producer's refused first one. They are no hits."""
+        if request.api_key != apis.PRODUCE or not (applied or self._first_batches.refused):
+            return match, applied
+        if (message := request.decoded_request()) is None:
+            return match, applied
+        batches = sequences_of(message, self._names)
+        behind = self._first_batches.take_behind(connection_id, batches)
+        for rule, items in applied:
+            if rule.do == rules.ERROR and not rule.is_forwarded and info(rule.error).retriable:
+                for item in batches.keys() if items is None else batches.keys() & items:
+                    self._first_batches.note_refusal(connection_id, item, batches[item], rule)
+        if not behind or any(each.items is None for each in applied):
+            return match, applied
+        failed = {item for each in applied for item in each.items or ()}
+        added = [Candidate(rule, frozenset([item])) for item, rule in behind.items() if item not in failed]
+        return match._replace(request=message, whole=message), applied + added
 
     def corrupting(self, connection_id: int, request: MatchedRequest, node_id: int) -> list[Rule]:
         """Return the rules with `do=corrupt` that match a request's header. `match` omits these rules."""

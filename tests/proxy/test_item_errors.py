@@ -22,6 +22,7 @@ from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest
 from klamm.kproto.messages.share_fetch import ShareFetchRequest
 from klamm.kproto.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
+from klamm.kproto.records import Record, build_batch
 from klamm.kproto.uuids import uuid_text
 from klamm.server.network.api_table import served_apis
 from klamm.server.network.routes import find_route
@@ -59,6 +60,21 @@ def connect(request, cluster):
             return stack.enter_context(WireClient(address))
 
         yield connect
+
+
+def test_the_batches_behind_a_producers_refused_first_one_are_refused_too(connect, cluster):
+    client = connect("api=Produce,do=error,error=NOT_ENOUGH_REPLICAS,times=1")
+
+    def send(*rows):
+        request = produce(*(("a", index) for index, _ in rows), acks=-1)
+        for data, (_, number) in zip(request.topic_data[0].partition_data, rows, strict=True):
+            record = Record(0, 1 << 40, None, b"%d" % number)
+            data.records = build_batch([record], producer_id=7, producer_epoch=0, base_sequence=number)
+        return [each.error_code for each in ask(client, request, 9).responses[0].partition_responses]
+
+    refused = errors.NOT_ENOUGH_REPLICAS
+    assert [send((0, 0)), send((0, 1), (1, 0)), send((0, 0)), send((0, 1))] == [[refused], [refused, 0], [0], [0]]
+    assert [each.value for each in cluster.records("a", 0)] == [b"0", b"1"]
 
 
 # -- all APIs --
