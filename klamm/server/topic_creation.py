@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from klamm.kproto import errors
@@ -59,6 +59,8 @@ class TopicCreation:
 
         If such a topic is auto-created again, it gets its earlier partition count.
         """
+        self.definitions: Mapping[str, tuple[int, int, Mapping[str, str]]] = {}
+        """The partition count, replication factor and settings of each application's topic that a reset has deleted."""
         self.auto_create = config.bool("auto.create.topics.enable")
         metadata.add_publisher(self._publish)
 
@@ -137,8 +139,10 @@ class TopicCreation:
             count = self._config.int("offsets.topic.replication.factor")
             return schemas_topic(count if count <= len(self._metadata.image.cluster.brokers) else self._own(_REPLICAS))
         if name not in INTERNAL_TOPICS:
-            count, factor = self.known_counts.get(name) or self._own("num.partitions"), self._own(_REPLICAS)
-            return Creatable(name=name, num_partitions=count, replication_factor=factor, assignments=[], configs=[])
+            usual = self.known_counts.get(name) or self._own("num.partitions"), self._own(_REPLICAS), dict[str, str]()
+            count, factor, config = self.definitions.get(name, usual)
+            rows = [Creatable.CreatableTopicConfig(name=key, value=value) for key, value in config.items()]
+            return Creatable(name=name, num_partitions=count, replication_factor=factor, assignments=[], configs=rows)
         partitions, replicas = _INTERNAL[name]
         return Creatable(
             name=name,

@@ -10,6 +10,7 @@ import pytest
 
 from compat.harness.waiting import wait_until
 from klamm.client import topics
+from klamm.client.routing import find_topic
 from klamm.control.dispatch import default_timeout_s
 from klamm.kproto import apis
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
@@ -45,6 +46,31 @@ def test_kept_topics_are_empty_and_declared_ones_are_as_declared():
         assert [record.value for record in cluster.records("declared")] == [b"seed"]
         cluster.reset()
         assert "own" not in cluster.topics()
+
+
+def test_an_applications_topic_returns_as_it_was_but_not_a_tests():
+    def ask_for(*names):
+        with cluster._client() as client:
+            for name in names:
+                client.run(find_topic(name, is_creating=True))
+
+    with Cluster() as cluster:
+        with cluster._client() as client:
+            client.run(topics.create_topic("app", partitions=3, config=COMPACT.items()))
+        cluster.create_topic("test", 2, config=COMPACT)
+        ask_for("automatic")
+        cluster.add_partitions("automatic", 2)
+        for _ in range(2):
+            cluster.reset()
+            cluster.node(1, "restart")
+            assert not cluster.topics()
+            ask_for("app", "test", "automatic")
+            found = [definition(cluster, name) for name in ("app", "test", "automatic")]
+            assert found == [(3, 1, COMPACT), (1, 1, {}), (1, 1, {})]
+        cluster.reset()
+        ask_for("app")
+        cluster.create_topic("app", 3)
+        assert definition(cluster, "app") == (3, 1, {})
 
 
 def test_clients_go_on_with_a_kept_topic():

@@ -40,6 +40,8 @@ class CreatedTopics:
 
     def __init__(self) -> None:
         self.names: set[str] = set()
+        self.by_controls: set[str] = set()
+        """Like `names`, but each stays until a reset or restore has deleted its topic."""
 
     async def forget(self, call: ControlCall) -> None:
         self.names.clear()
@@ -127,6 +129,7 @@ async def create(call: ControlCall, new: NewTopic) -> None:
     await call.retry(attempt)
     call.cluster.singleton(DeletedTopics).names.discard(new.name)
     call.cluster.singleton(CreatedTopics).names.add(new.name)
+    call.cluster.singleton(CreatedTopics).by_controls.add(new.name)
     call.cluster.on_reset["created topics"] = call.cluster.singleton(CreatedTopics).forget
 
 
@@ -198,7 +201,8 @@ def _replace(context: NodeContext, new: NewTopic) -> Work[bool]:
 
     The topic is altered instead of recreated where possible, because clients already know its topic id.
     """
-    known = (yield from context.run(topics.list_topics([new.name])))[0].partitions
+    (topic,) = yield from context.run(topics.list_topics([new.name]))
+    known = topic.partitions
     ends = yield from context.run(offsets.list_offsets([(new.name, row.index) for row in known], offsets.LATEST))
     if any(end.offset for end in ends.values()):
         return False
@@ -206,8 +210,9 @@ def _replace(context: NodeContext, new: NewTopic) -> Work[bool]:
     if count < len(known) or factor != len(known[0].replicas):
         yield from context.run(topics.delete_topics([new.name], if_exists=True))
         raise NotYet(f"clients keep creating the topic {new.name}")
-    if new.config:
-        yield from context.run(configs.alter_configs(configs.TOPIC, new.name, list(new.config.items())))
+    yield from context.run(topics.add_config([topic]))
+    if changes := {**dict.fromkeys(topic.config or ()), **new.config}:  # it may have an application's earlier settings
+        yield from context.run(configs.alter_configs(configs.TOPIC, new.name, list(changes.items())))
     if count > len(known):
         yield from context.run(topics.add_partitions(new.name, count))
     return True
