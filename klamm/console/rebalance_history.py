@@ -15,8 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 from klamm.client.groups import assigned_partitions
 
 if TYPE_CHECKING:
-    from klamm.coordinators.groups.group_history import Change
-    from klamm.coordinators.groups.holder import Holder
+    from klamm.coordinators.groups.group_events import GroupEvent, Holder
 
 Json = dict[str, Any]
 Owners = dict[str, set[tuple[str, int]]]
@@ -24,17 +23,8 @@ Owners = dict[str, set[tuple[str, int]]]
 
 CLASSIC: Final = "classic"
 RUNNING, STABLE, EMPTY, INTERRUPTED = "running", "stable", "empty", "interrupted"
-_MEMBERSHIP: Final = ("join", "rejoin", "leave", "remove")
-_MOVES: Final = ("revoke", "wait", "reach")
-_VERBS: Final = {
-    "join": "joins",
-    "rejoin": "rejoins",
-    "leave": "leaves",
-    "remove": "is removed",
-    "revoke": "must give up partitions",
-    "wait": "waits for partitions that others still own",
-    "reach": "has its partitions",
-}
+_MEMBERSHIP: Final = {"join": "joins", "leave": "leaves", "remove": "is removed"}
+_BEGINNINGS: Final = ("rebalance", "shrink", "resume")
 _CAUSE_MS: Final = 1000
 """The coordinator records a join or departure and its rebalance in one step. An earlier one has caused nothing."""
 _UNKNOWN_CAUSE: Final = "its beginning has not been recorded"
@@ -42,23 +32,24 @@ _UNKNOWN_CAUSE: Final = "its beginning has not been recorded"
 
 @dataclass
 class _Rebalance:
-    first: Change
+    first: GroupEvent
     before: Owners | None
     type: str
     epoch: int
-    causes: list[Change] = field(default_factory=list)
-    steps: list[Change] = field(default_factory=list)
+    causes: list[GroupEvent] = field(default_factory=list)
+    steps: list[GroupEvent] = field(default_factory=list)
     after: Owners | None = None
     outcome: str = RUNNING
-    reached: dict[str, Change] = field(default_factory=dict)
+    reached: dict[str, GroupEvent] = field(default_factory=dict)
     """The event with which each member has reached the latest epoch. A static member's key is its instance id."""
 
 
-def sentence(kind: str, text: str, who: str) -> str:
+def sentence(event: GroupEvent, who: str) -> str:
     """Describe an event. `who` is the name of its member, if it has one."""
-    if kind in _VERBS:
-        return f"{who} {_VERBS[kind]}" + (f": {text}" if text else "")
-    return f"rebalance: {text}" if kind == "rebalance" else f"{who} {text}".lstrip()
+    if event.kind in _MEMBERSHIP:
+        verb = "rejoins" if event.is_rejoin else _MEMBERSHIP[event.kind]
+        return f"{who} {verb}" + (f": {event.text}" if event.text else "")
+    return f"rebalance: {event.text}" if event.kind in _BEGINNINGS else f"{who} {event.text}".lstrip()
 
 
 def member_names(client_ids: Mapping[str, str]) -> dict[str, str]:
@@ -70,7 +61,7 @@ def member_names(client_ids: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def rebalances_of(changes: Sequence[Change]) -> Iterator[Json]:
+def rebalances_of(changes: Sequence[GroupEvent]) -> Iterator[Json]:
     """Yield the rebalances of one group, oldest first. `before` and `after` are None if the owners are unknown."""
     clients = {each.member_id: each.client_id for each in changes if each.member_id}
     clients |= {each.member_id: each.client_id for each in changes if each.member_id and each.client_id}
@@ -81,26 +72,26 @@ def rebalances_of(changes: Sequence[Change]) -> Iterator[Json]:
         previous = rebalance
 
 
-def _split(changes: Iterable[Change]) -> Iterator[_Rebalance]:
+def _split(changes: Iterable[GroupEvent]) -> Iterator[_Rebalance]:
     current: _Rebalance | None = None
     last: _Rebalance | None = None  # the latest finished one, unless events are missing since then
-    pending: list[Change] = []  # joins and departures that may be about to cause a rebalance
+    pending: list[GroupEvent] = []  # joins and departures that may be about to cause a rebalance
     for change in changes:
         if change.kind in _MEMBERSHIP:
             pending.append(change)
             continue
         recent = [each for each in pending if change.time_ms - each.time_ms <= _CAUSE_MS]
         # An epoch that goes back belongs to a new group with the same id.
-        if change.kind == "loaded" or (current and change.kind == "rebalance" and change.epoch < current.epoch):
+        if change.kind == "load" or (current and change.kind in _BEGINNINGS and change.epoch < current.epoch):
             if current is not None:
                 current.outcome = INTERRUPTED
                 yield current
             current = last = None
         if current is not None:
             _add_members(current, pending)
-            if change.kind == "rebalance" and not recent:
+            if change.kind in _BEGINNINGS and not recent:
                 current.causes.append(change)
-        elif change.kind == "rebalance" or (change.kind in _MOVES and _is_new(change, last, recent)):
+        elif change.kind in _BEGINNINGS or (change.size and _is_new(change, last, recent)):
             current = _begin(change, last, recent)
         pending = []
         if current is not None:
@@ -113,7 +104,7 @@ def _split(changes: Iterable[Change]) -> Iterator[_Rebalance]:
         yield current
 
 
-def _is_new(move: Change, last: _Rebalance | None, recent: list[Change]) -> bool:
+def _is_new(move: GroupEvent, last: _Rebalance | None, recent: list[GroupEvent]) -> bool:
     """Return whether a member's move shows a rebalance whose beginning is missing, such as a dropped one.
 
     A static member that returns moves too, but only to the epoch that the group has.
@@ -121,35 +112,35 @@ def _is_new(move: Change, last: _Rebalance | None, recent: list[Change]) -> bool
     return move.epoch > last.epoch if last is not None else move.instance_id is None or not recent
 
 
-def _add_members(rebalance: _Rebalance, changes: list[Change]) -> None:
+def _add_members(rebalance: _Rebalance, changes: list[GroupEvent]) -> None:
     rebalance.steps += changes
     # All members of a classic group rejoin during its rebalance, so that is no cause.
-    rebalance.causes += [each for each in changes if each.kind != "rejoin"]
+    rebalance.causes += [each for each in changes if not each.is_rejoin]
 
 
-def _begin(change: Change, last: _Rebalance | None, causes: list[Change]) -> _Rebalance:
+def _begin(change: GroupEvent, last: _Rebalance | None, causes: list[GroupEvent]) -> _Rebalance:
     group_type, before = change.group_type or CLASSIC, None if last is None else last.after
     if group_type == CLASSIC and change.holders:
         # The holders are current even after a static member's return, but lack a member that has just left.
         leaving = {each.member_id for each in causes}
         before = {key: owned for key, owned in (before or {}).items() if key in leaving} | _owners(change.holders)
-    reason = change if change.kind == "rebalance" else change._replace(kind="rebalance", text=_UNKNOWN_CAUSE)
+    reason = change if change.kind in _BEGINNINGS else change._replace(kind="rebalance", text=_UNKNOWN_CAUSE)
     return _Rebalance(change, before, group_type, change.epoch, causes or [reason], list(causes))
 
 
-def _advance(rebalance: _Rebalance, change: Change) -> None:
+def _advance(rebalance: _Rebalance, change: GroupEvent) -> None:
     if change.epoch > rebalance.epoch:
         rebalance.epoch, rebalance.reached = change.epoch, {}
     if change.kind == "empty":
         rebalance.outcome, rebalance.after = EMPTY, {}
-    elif change.kind == "assign":
+    elif change.kind == "assign" and not change.size:
         rebalance.outcome, rebalance.after = STABLE, _owners(change.holders) or None
-    elif change.kind == "reach" and change.epoch == rebalance.epoch:
+    elif change.has_target and change.epoch == rebalance.epoch:
         rebalance.reached[change.instance_id or change.member_id] = change
         if len(rebalance.reached) >= change.size:
             rebalance.outcome = STABLE
             rebalance.after = _owners(holder for each in rebalance.reached.values() for holder in each.holders)
-    if change.kind != "rebalance" or change in rebalance.causes:
+    if change.kind not in _BEGINNINGS or change in rebalance.causes:
         rebalance.steps.append(change)
 
 
@@ -182,11 +173,11 @@ def _reason_to_rejoin(member_id: str, rebalance: _Rebalance, previous: _Rebalanc
 
 
 def _described(rebalance: _Rebalance, previous: _Rebalance | None, names: Mapping[str, str]) -> Json:
-    def cause(change: Change) -> str:
-        if change.kind == "rebalance":
-            return change.text if not change.member_id else f"{names[change.member_id]} {change.text}"
-        reason = _reason_to_rejoin(change.member_id, rebalance, previous) if change.kind == "rejoin" else ""
-        return sentence(change.kind, reason or change.text, names[change.member_id])
+    def cause(change: GroupEvent) -> str:
+        if change.kind in _BEGINNINGS:
+            return " ".join(names.get(word, word) for word in change.text.split(" "))  # some words are member ids
+        reason = _reason_to_rejoin(change.member_id, rebalance, previous) if change.is_rejoin else ""
+        return sentence(change._replace(text=reason or change.text), names[change.member_id])
 
     def listed(owners: Owners | None) -> list[Json] | None:
         if owners is None:
@@ -198,7 +189,7 @@ def _described(rebalance: _Rebalance, previous: _Rebalance | None, names: Mappin
     steps = [
         {
             "after_ms": max(each.time_ms - start_ms, 0),
-            "text": sentence(each.kind, each.text, names.get(each.member_id, "")),
+            "text": sentence(each, names.get(each.member_id, "")),
         }
         for each in rebalance.steps
     ]

@@ -13,7 +13,7 @@ from klamm.kproto.errors import KafkaError
 if TYPE_CHECKING:
     from klamm.console.parameters import Parameters
     from klamm.console.peers import Peers
-    from klamm.coordinators.groups.group_history import GroupHistory
+    from klamm.coordinators.groups.group_events import GroupEvents
     from klamm.runtime.steps import Work
     from klamm.server.broker import Broker
 
@@ -35,8 +35,8 @@ class Rebalances:
         offset = parameters.number("offset", 0, high=1 << 31)
         limit = parameters.number("limit", 100, 1, 1 << 32 if is_local else _ROWS_MAX)
         rows = yield from self._own(group, search.casefold())
-        total, gaps, history = len(rows), [], self._history()
-        is_cut = history is not None and history.has_dropped
+        total, gaps, log = len(rows), [], self._log()
+        is_cut = log is not None and log.has_dropped
         warnings = [f"broker {self._broker.node_id} no longer has its oldest group events"] if is_cut else []
         if not is_local:
             query = urlencode({"group": group, "search": search, "limit": offset + limit})
@@ -50,12 +50,12 @@ class Rebalances:
         result = {"total": total, "offset": offset, "rebalances": rows[offset : offset + limit], "warnings": warnings}
         return with_gaps(result, gaps)
 
-    def _history(self) -> GroupHistory | None:
-        return self._broker.groups.events.history if self._broker.has_groups else None
+    def _log(self) -> GroupEvents | None:
+        return self._broker.groups.events if self._broker.has_groups else None
 
     def _own(self, group: str, search: str) -> Work[list[Json]]:
-        history, node_id = self._history(), self._broker.node_id
-        groups = {} if history is None else history.groups
+        log, node_id = self._log(), self._broker.node_id
+        groups = {} if log is None else log.groups
         self._computed = {key: value for key, value in self._computed.items() if key in groups}
         rows: list[Json] = []
         for group_id in [key for key in groups if group in ("", key) and search in key.casefold()]:
@@ -97,10 +97,11 @@ class Rebalances:
                 "type": "group",
                 "time": event.time_ms,
                 "group": event.group_id,
-                "text": sentence(event.kind, event.text, event.client_id or event.member_id),
+                "text": sentence(event, event.client_id or event.member_id),
             }
             for event in new
         ]
-        if number is not None and new and new[0].number > number + 1:
-            rows.insert(0, {"type": "gap", "time": new[0].time_ms, "text": "Some events of groups are left out"})
+        if number is not None and events.is_cut_after(number):
+            time_ms = new[0].time_ms if new else self._broker.clock.time_ms()
+            rows.insert(0, {"type": "gap", "time": time_ms, "text": "Some events of groups are left out"})
         return {"last": events.last, "rows": rows}

@@ -65,7 +65,8 @@ class ConsoleService(HttpService):
     ) -> None:
         addresses = {key: value for key, value in (others or {}).items() if key != broker.node_id}
         peers = Peers(addresses, network, broker.clock, own_headers)
-        self._registry, broker.keeps_group_history = registry, True
+        self._registry = registry
+        broker.keep_group_events()
         schemas = None if registry is None else registry.respond
         self._api: ConsoleApi | None = None
         self.own_writes = OwnWrites()

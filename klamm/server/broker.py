@@ -53,6 +53,7 @@ class Broker:
 
     __slots__ = (
         "_groups",
+        "_keeps_group_events",
         "_share_coordinator",
         "_share_states",
         "_shares",
@@ -73,7 +74,6 @@ class Broker:
         "fetch_sessions",
         "is_lenient",
         "kafka_clock",
-        "keeps_group_history",
         "keeps_settlements",
         "lifecycle",
         "listeners",
@@ -169,8 +169,6 @@ class Broker:
 
     keeps_settlements: bool
     """Whether to record how share groups settle their records, for the `settlements` control."""
-    keeps_group_history: bool
-    """Whether to record the details of rebalances, for the console."""
 
     _groups: GroupCoordinator | None
     _share_coordinator: ShareCoordinator | None
@@ -182,7 +180,7 @@ class Broker:
     def __init__(self) -> None:
         self.encoded_topics = {}
         self.replaced_key_stores = {}
-        self.keeps_group_history = self.keeps_settlements = False
+        self._keeps_group_events = self.keeps_settlements = False
         self.lifecycle = None
         self._groups = None
         self._share_coordinator = None
@@ -239,9 +237,15 @@ class Broker:
         if self._groups is None:
             with importing():
                 self._groups = self.new_groups()
-                if self.keeps_group_history:
-                    self._groups.keep_history(self._topic_name)
+            if self._keeps_group_events:
+                self.keep_group_events()
         return self._groups
+
+    def keep_group_events(self) -> None:
+        """Record the groups' events from now on, for the controls or the console."""
+        self._keeps_group_events = True
+        if self._groups is not None:
+            self._groups.events.start(self._topic_name)
 
     def _topic_name(self, topic_id: bytes) -> str | None:
         topic = self.metadata.image.topics.by_id.get(topic_id)

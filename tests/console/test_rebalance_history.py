@@ -5,8 +5,6 @@ import struct
 import pytest
 
 from klamm.console.rebalance_history import rebalances_of
-from klamm.coordinators.groups import group_history
-from tests.clock import FakeClock
 from tests.coordinators.consumer.consumer_harness import ConsumerHarness
 from tests.coordinators.group_harness import GroupHarness
 from tests.coordinators.share.share_group_harness import ShareGroupHarness
@@ -14,8 +12,8 @@ from tests.coordinators.streams.streams_harness import StreamsHarness
 
 
 def recording(harness):
-    harness.coordinator.keep_history(lambda topic_id: "t")
-    return lambda: list(rebalances_of(list(harness.coordinator.events.history.groups["g"])))
+    harness.coordinator.events.start(lambda topic_id: "t")
+    return lambda: list(rebalances_of(list(harness.coordinator.events.groups["g"])))
 
 
 def owners(rows):
@@ -140,10 +138,11 @@ async def test_a_classic_group_with_cooperative_rounds_and_new_partitions():
     assert owners(found[4]["after"]) == {first.id: [0, 1, 2]}
 
 
-def test_a_busy_group_does_not_push_out_a_quiet_one():
-    history = group_history.GroupHistory(FakeClock(), str)
-    history.add("quiet", "join")
-    for number in range(3 * group_history.TOTAL_MAX):
-        history.add(f"busy {number % 20}", "join")
-    assert "quiet" in history.groups and history.has_dropped
-    assert sum(map(len, history.groups.values())) <= group_history.TOTAL_MAX
+async def test_a_change_of_subscription_names_its_member():
+    harness = ConsumerHarness(t=4, u=1)
+    history = recording(harness)
+    member = harness.consumer("first").join()
+    harness.advance(1500)
+    beat([member])
+    member.beat(subscribed_topic_names=["u"])
+    assert history()[-1]["causes"] == ["member client subscribes to other topics"]

@@ -293,3 +293,4 @@ def tracker_of(broker: Broker) -> MemberTracker:
 
 def watch_members(context: NodeContext) -> None:
     tracker_of(context.broker)
+    context.broker.keep_group_events()

@@ -114,7 +114,6 @@ class GroupCoordinator:
         self._times = times = GroupConfigCache(group_values)
         self._misplaced = MisplacedGroups(lambda: self.runtime, partition_count)
         self.dissolved: set[str] = set()
-        self._kafka_clock = runtime.kafka_clock
         self.events = events = GroupEvents(runtime.kafka_clock)
         self.runtime: CoordinatorRuntime[GroupShard] = CoordinatorRuntime(
             ShardSettings(
@@ -202,11 +201,6 @@ class GroupCoordinator:
         """Unload all shards when the broker shuts down."""
         self._steps.close()
         self.runtime.close()
-
-    def keep_history(self, topic_name: Callable[[bytes], str | None]) -> None:
-        from klamm.coordinators.groups.group_history import GroupHistory
-
-        self.events.history = GroupHistory(self._kafka_clock, topic_name)
 
     def partition_for(self, group_id: str) -> int:
         """Return the `__consumer_offsets` partition that stores the group."""

@@ -261,8 +261,7 @@ class GroupShard:
         for group_id in group_ids:
             if (newer := self.epoch_group(group_id)) is not None:
                 self._commands(newer.type_name).start_sessions(changes, newer)
-            if self.events.history is not None:
-                self.events.history.loaded(group_id, newer)
+            self.events.loaded(group_id, newer)
             group = classic_group(self.groups, group_id)
             if group is None:
                 continue
@@ -326,9 +325,7 @@ class GroupShard:
         if isinstance(group, ClassicGroup):
             self.rebalances.prepare_or_complete(changes, group, reason)
         elif (newer := self.epoch_group(group_id)) is not None:
-            self.events.add(group_id, "rebalance", reason, epoch=newer.epoch + 1, in_history=None)
-            if self.events.history is not None:
-                self.events.history.new_epoch(newer, reason)
+            self.events.new_epoch(newer, reason)
             changes.records.append(newer.next_epoch())
         return changes.decide(None)
 

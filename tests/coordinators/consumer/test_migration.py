@@ -103,6 +103,17 @@ async def test_upgrade_member_by_member(harness: ConsumerHarness) -> None:
     assert harness.offsets("g") == {("t", 0): 7}
 
 
+async def test_a_classic_member_of_a_consumer_group_has_its_join_and_departure_listed(harness: ConsumerHarness) -> None:
+    harness.consumer("new").join()
+    harness.coordinator.events.start(str)
+    old = ClassicClient(harness)
+    for _ in range(2):
+        old.join()
+    old.member.leave()
+    own = [event.kind for event in harness.coordinator.events.after(0) if event.member_id == old.member.id]
+    assert [kind for kind in own if kind != "assign"] == ["join", "leave"]
+
+
 async def test_a_topic_that_is_named_for_each_partition(harness: ConsumerHarness) -> None:
     old = ClassicClient(harness)
     old.member.join()

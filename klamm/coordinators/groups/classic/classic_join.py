@@ -145,7 +145,7 @@ class ClassicJoin:
         ) and member.has_protocols(protocols):
             return joined(group, member_id)
         joining = self._update(request, group, member, protocols)
-        self._note(group, member, request, "rejoin")
+        self._note(group, member, request, is_rejoin=True)
         if group.state is PREPARING_REBALANCE:
             self._rebalance.maybe_complete_join(changes, group)
         else:
@@ -177,7 +177,7 @@ class ClassicJoin:
             group.new_member_added = True
         joining = member.join_reply = Reply()
         group.add(member)
-        self._note(group, member, request, "join")
+        self._note(group, member, request, is_rejoin=False)
         # The client cannot send heartbeats before it knows its member id, and may time out and join as another member.
         # Limit how long this member can stay.
         self._rebalance.expect(changes, group.group_id, member_id, self._settings.new_member_join_timeout_ms)
@@ -190,14 +190,14 @@ class ClassicJoin:
         )
         return joining
 
-    def _note(self, group: ClassicGroup, member: ClassicMember, request: JoinGroupRequest, kind: str) -> None:
+    def _note(self, group: ClassicGroup, member: ClassicMember, request: JoinGroupRequest, *, is_rejoin: bool) -> None:
         self._rebalance.events.add(
             group.group_id,
             "join",
             request.reason or "",
             member_id=member.member_id,
             client_id=member.client_id,
-            in_history=kind,
+            is_rejoin=is_rejoin,
         )
 
     def _update(

@@ -21,9 +21,8 @@ from klamm.coordinators.groups.classic.classic_group import (
 from klamm.coordinators.groups.classic.classic_member import ClassicMember
 from klamm.coordinators.groups.classic.classic_records import group_record
 from klamm.coordinators.groups.group import Groups
-from klamm.coordinators.groups.group_events import GroupEvents
+from klamm.coordinators.groups.group_events import GroupEvents, Holder
 from klamm.coordinators.groups.group_settings import GroupSettings
-from klamm.coordinators.groups.holder import Holder
 from klamm.coordinators.runtime.changes import Changes
 from klamm.kproto import errors
 from klamm.kproto.messages.join_group import JoinGroupResponse
@@ -133,8 +132,7 @@ class ClassicRebalance:
             return
         group.next_generation(self._clock.time_ms())
         if group.state is EMPTY:
-            if self.events.history is not None:
-                self.events.history.add(group.group_id, "empty", "no members are left")
+            self.events.emptied(group.group_id)
             # If this write fails, a restart loads the previous generation, whose members then time out.
             changes.records.append(group_record(group, {}))
             return

@@ -116,6 +116,8 @@ class ClassicMembers:
             client_host=f"/{context.client_host}",
             classic=ClassicProtocol(request.session_timeout_ms, protocols),
         )
+        if member_id not in group.members:
+            parts.removal.events.add(group.group_id, "join", "", member_id=member_id, client_id=updated.client_id)
         if updated != member:
             changes.records.append(member_record(group.group_id, updated))
         pattern_change = parts.patterns.change(changes, group, member, updated)
@@ -233,6 +235,8 @@ class ClassicMembers:
                     member_id=identity.member_id, group_instance_id=identity.group_instance_id, error_code=code
                 )
             )
+        for member_id, member in left.items():
+            self._parts.removal.events.add(group.group_id, "leave", "", member_id=member_id, client_id=member.client_id)
         self._parts.removal.remove(changes, group, list(left.values()))
         return changes.decide(LeaveGroupResponse(error_code=errors.NONE, members=results))
 

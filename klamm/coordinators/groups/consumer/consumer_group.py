@@ -21,8 +21,6 @@ from klamm.coordinators.groups.consumer.consumer_records import (
 from klamm.coordinators.groups.consumer.subscriptions import ResolvedPattern, Subscriptions
 from klamm.coordinators.groups.epoch_group import NO_TARGET
 from klamm.coordinators.groups.group import CommitTopic
-from klamm.coordinators.groups.group_events import HOLDERS_MAX
-from klamm.coordinators.groups.holder import Holder
 from klamm.coordinators.groups.shared_values import shared_set
 from klamm.coordinators.runtime.coordinator_record import CoordinatorRecord
 from klamm.kproto import errors
@@ -62,11 +60,6 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
 
         While a compacted log is loaded, a partition can have several owners, because the record in which one of them
         released it may be gone. The index is None until the group has a second member.
-        """
-        self._holding: dict[str, None] | None = None
-        """An index of the ids of the members that have assigned partitions.
-
-        It is None until the group has more than `HOLDERS_MAX` members.
         """
 
     # Records
@@ -119,11 +112,6 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
             _release(self._taken, old.assigned)
             _release(self._taken, old.revoking)
         self.subscriptions.replace(old, member)
-        if self._holding is not None:
-            if member is not None and member.assigned:
-                self._holding[member_id] = None
-            else:
-                self._holding.pop(member_id, None)
         if member is None:
             del self.members[member_id]
             self.forget_join(member_id)
@@ -150,19 +138,6 @@ class ConsumerGroup(CommittingGroup[ConsumerMember]):
         if self._taken is not None:
             return partition in self._taken.get(topic_id, ())
         return any(member.assigned_since(topic_id, partition) is not None for member in self.members.values())
-
-    def holders(self) -> list[Holder]:
-        """Return the members that own partitions, so that they can be listed in the group's event history.
-
-        The list is empty if more than `HOLDERS_MAX` members own partitions. Because this method runs on every join,
-        large groups use an index instead of scanning all members.
-        """
-        members: Iterable[ConsumerMember] = self.members.values()
-        if len(self.members) > HOLDERS_MAX:
-            if self._holding is None:
-                self._holding = {member.member_id: None for member in members if member.assigned}
-            members = () if len(self._holding) > HOLDERS_MAX else map(self.members.__getitem__, self._holding)
-        return [Holder(member.member_id, member.client_id, member.assigned) for member in members if member.assigned]
 
     def exclusive_targets(self) -> Iterator[tuple[str, Iterable[Hashable]]]:
         for member_id, target in self.targets.items():

@@ -22,7 +22,6 @@ from klamm.coordinators.groups.group import Group, Groups
 from klamm.coordinators.groups.group_events import TOPICS_CHANGED
 from klamm.coordinators.groups.group_settings import ConsumerSettings, GroupConfigCache, GroupTimes
 from klamm.coordinators.groups.group_topics import GroupTopics
-from klamm.coordinators.groups.holder import Holder
 from klamm.coordinators.groups.member_checks import (
     JOINS,
     LEAVES,
@@ -244,17 +243,7 @@ def advance(
         if needs_epoch or metadata_hash != group.metadata_hash:
             epoch += 1
             changes.records.append(records.group_record(group.group_id, epoch, metadata_hash))
-            parts.removal.events.add(
-                group.group_id,
-                "rebalance",
-                _reason(update) if needs_epoch else TOPICS_CHANGED,
-                epoch=epoch,
-                holders=group.holders(),
-                in_history=None,
-            )
-            if (history := parts.removal.events.history) is not None:
-                change = "subscribes to other topics" if update.has_new_topics else "prefers another assignor"
-                history.new_epoch(group, *((change, after) if needs_epoch else (TOPICS_CHANGED,)))
+            parts.removal.events.new_epoch(group, _reason(update) if needs_epoch else TOPICS_CHANGED)
         group.checked_topics(topics.image.topics, epoch)
         if group.has_old_topics:
             changes.records.append(records.old_topics_tombstone(group.group_id))
@@ -272,19 +261,8 @@ def advance(
     moved = reconciled(after, target, topic_ids, update.owned, group.is_taken, update.has_new_topics)
     if moved != after:
         changes.records.append(records.current_record(group.group_id, moved))
-        if moved.assigned != after.assigned or moved.revoking != after.revoking:
-            parts.removal.events.add(
-                group.group_id,
-                "assign",
-                "gives up partitions" if moved.revoking else "has its partitions",
-                member_id=moved.member_id,
-                client_id=moved.client_id,
-                epoch=moved.epoch,
-                holders=[Holder(moved.member_id, moved.client_id, moved.assigned)],
-                in_history=None,
-            )
-        if (history := parts.removal.events.history) is not None:
-            history.moved(group, moved)
+        has_other_partitions = moved.assigned != after.assigned or moved.revoking != after.revoking
+        parts.removal.events.moved(group, moved, "assign" if has_other_partitions else "progress")
         if moved.classic is None:
             parts.removal.set_rebalance_deadline(changes, group.group_id, moved)
     return moved

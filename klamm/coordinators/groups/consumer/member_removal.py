@@ -44,8 +44,7 @@ class MemberRemoval(MemberTimeouts[ConsumerGroup]):
             self.cancel(changes, group_id, member.member_id, *_TIMERS)
         changes.records += self.unused_patterns(group, after, (member.pattern for member in members))
         epoch = group.epoch + 1
-        if self.events.history is not None:
-            self.events.history.new_epoch(group, "members are removed", leaving_count=len(members))
+        self.events.shrinks(group, len(members))
         changes.records.append(records.group_record(group_id, epoch, self._topics.combined_hash(after.topics)))
         if not after.member_count:
             # The next member need not wait for the assignment interval.

@@ -135,8 +135,7 @@ class PatternRefresh:
         metadata_hash = self._topics.combined_hash(after.topics)
         if has_changed or metadata_hash != group.metadata_hash:
             changes.records.append(records.group_record(group.group_id, group.epoch + 1, metadata_hash))
-            if self._events.history is not None:
-                self._events.history.new_epoch(group, "the topics that match a member's pattern have changed")
+            self._events.new_epoch(group, "the topics that match a member's pattern have changed")
             group.checked_topics(self._topics.image.topics, group.epoch + 1)
 
 

@@ -123,8 +123,7 @@ class ShareHeartbeat:
 
     def _remove(self, changes: Changes, group: ShareGroup, member: ShareMember) -> None:
         group_id, epoch = group.group_id, group.epoch + 1
-        if self._events.history is not None:
-            self._events.history.new_epoch(group, "is removed", member, leaving_count=1)
+        self._events.shrinks(group)
         changes.records += records.member_tombstones(group_id, member.member_id)
         metadata_hash = self._topics.combined_hash(group.counts_with(member, None))
         changes.records.append(records.group_record(group_id, epoch, metadata_hash))
@@ -199,12 +198,9 @@ class ShareHeartbeat:
             if is_due or metadata_hash != group.metadata_hash:
                 epoch += 1
                 changes.records.append(records.group_record(group.group_id, epoch, metadata_hash))
+                reason = "new partitions are ready to be shared" if is_due else TOPICS_CHANGED
                 has_subscribed = before.topics != after.topics
-                reason = f"{after.member_id} has subscribed" if has_subscribed else "it has other partitions to assign"
-                self._events.add(group.group_id, "rebalance", reason, epoch=epoch, in_history=None)
-                if (history := self._events.history) is not None:
-                    change = "new partitions are ready to be shared" if is_due else TOPICS_CHANGED
-                    history.new_epoch(group, *(("subscribes to other topics", after) if has_subscribed else (change,)))
+                self._events.new_epoch(group, f"{after.member_id} has subscribed" if has_subscribed else reason)
             group.checked_topics(topics.image.topics, epoch)
         return epoch
 
@@ -233,8 +229,7 @@ class ShareHeartbeat:
             placed = placed._replace(epoch=target_epoch, previous_epoch=member.epoch)
         if placed != member:
             changes.records.append(records.current_record(group.group_id, placed))
-            if (history := self._events.history) is not None:
-                history.moved(group, placed)
+            self._events.moved(group, placed)
         return placed
 
     def _targets(self, group: ShareGroup, member: ShareMember) -> dict[str, Assignment]:

@@ -126,8 +126,7 @@ class StreamsHeartbeat:
     def _remove(self, changes: Changes, group: StreamsGroup, member: StreamsMember) -> None:
         """Remove a member. Its tasks are reassigned on the next heartbeat of a remaining member."""
         group_id, epoch = group.group_id, group.epoch + 1
-        if self._events.history is not None:
-            self._events.history.new_epoch(group, "is removed", member, leaving_count=1)
+        self._events.shrinks(group)
         changes.records += records.member_tombstones(group_id, member.member_id)
         changes.records.append(records.group_record(group_id, epoch, group.metadata))
         if len(group.members) == 1:
@@ -250,9 +249,7 @@ class StreamsHeartbeat:
             epoch += 1
             changes.records.append(records.group_record(group.group_id, epoch, facts))
             reason = "a member has joined or changed" if has_new_member else "its topics or settings have changed"
-            self._events.add(group.group_id, "rebalance", reason, epoch=epoch, in_history=None)
-            if self._events.history is not None:
-                self._events.history.new_epoch(group, reason)
+            self._events.new_epoch(group, reason)
         group.checked_topics(topics, epoch)
         return _Application(topology, configured), epoch
 
@@ -294,8 +291,7 @@ class StreamsHeartbeat:
         if moved != member:
             changes.records.append(records.current_record(group.group_id, moved))
             self.sessions.set_rebalance_deadline(changes, group.group_id, moved)
-            if self._events.history is not None:
-                self._events.history.moved(group, moved)
+            self._events.moved(group, moved)
         return moved
 
 
