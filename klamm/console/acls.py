@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ipaddress import IPv6Address
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client import acls
@@ -98,9 +99,18 @@ def why_useless(acl: Acl) -> str:
         return f"a * is only a wildcard as a whole literal name, so {name[:100]} matches nothing: {way}"
     if host == "*" or "/" in host:
         return ""
-    if not canonical(host):
+    if not (address := canonical(host)):
         return f"a host is an IP address such as 127.0.0.1, or * for any, so {host[:100]!r} matches no client"
+    if host.partition("%")[0] != (right := _as_java_writes(address)):
+        return f"Kafka compares a host as text, so there {host[:100]!r} matches no client: write {right}"
     return ""
+
+
+def _as_java_writes(address: str) -> str:
+    """Return an IPv6 address with all eight groups, such as 0:0:0:0:0:0:0:1 for ::1."""
+    if ":" not in address:
+        return address
+    return ":".join(f"{int(group, 16):x}" for group in IPv6Address(address).exploded.split(":"))
 
 
 def delete(cluster: Cluster, parameters: Parameters) -> Work[Json]:

@@ -13,7 +13,10 @@ from klamm.console.errors import ConsoleError, require_complete, with_gaps
 from klamm.console.groups import existing
 from klamm.console.parameters import time_of
 from klamm.findings import Kind
+from klamm.kproto import errors
+from klamm.kproto.errors import KafkaError
 from klamm.metadata.image.image import TOPIC_RESOURCE
+from klamm.system.humanize import counted
 
 if TYPE_CHECKING:
     from klamm.console.cluster import Cluster
@@ -68,7 +71,33 @@ def recreate_topic(cluster: Cluster, parameters: Parameters) -> Work[Json]:
     settings = dict(cluster.image.config(TOPIC_RESOURCE, topic.name))
     replicas = max(len(partition.replicas) for partition in topic.partitions.values())
     yield from delete_topic(cluster, parameters)
-    return (yield from _create(cluster, topic.name, len(topic.partitions), replicas, settings))
+    try:
+        return (yield from _create(cluster, topic.name, len(topic.partitions), replicas, settings))
+    except KafkaError as error:
+        if error.code != errors.TOPIC_ALREADY_EXISTS:
+            raise
+    return (yield from _adopt(cluster, topic.name, len(topic.partitions), replicas, settings))
+
+
+def _adopt(cluster: Cluster, name: str, partitions: int, replicas: int, settings: Mapping[str, str]) -> Work[Json]:
+    """Give the old partition count and configs to a topic that a running client has auto-created in between.
+
+    It is not deleted again, because it may already have records that the client has been told are stored.
+    """
+    yield from cluster.run(alter_configs(TOPIC, name, settings.items()))
+    yield from cluster.run(topics.await_topics([name]))
+    if len(cluster.topic(name).partitions) < partitions:
+        yield from cluster.run(topics.add_partitions(name, partitions))
+        yield from cluster.run(topics.await_topics([name], partitions=partitions))
+    found = cluster.topic(name).partitions
+    if (len(found), len(found[0].replicas)) != (partitions, replicas):
+        raise ConsoleError(
+            409,
+            f"a client has created {name} again first, with {counted(len(found), 'partition')} and "
+            f"{counted(len(found[0].replicas), 'replica')} instead of {partitions} and {replicas}. It has its old "
+            "settings. To change the rest, stop the client, delete the topic and create it",
+        )
+    return {"name": name}
 
 
 def add_partitions(cluster: Cluster, parameters: Parameters) -> Work[Json]:

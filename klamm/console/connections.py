@@ -36,7 +36,7 @@ class Connections:
         self._is_watched = False
 
     def page(self, parameters: Parameters) -> Work[Json]:
-        """List the connections, starting with those that have the most and oldest pending requests."""
+        """List the connections, starting with those that have been blocked for longest. A long poll is no block."""
         search, offset = parameters.text("search", "").casefold(), parameters.number("offset", 0, high=1 << 31)
         limit = parameters.number("limit", 200, 1, 1 << 32 if parameters.flag("local") else ROWS_MAX)
         groups = [
@@ -50,7 +50,7 @@ class Connections:
             if not number % _PER_STEP:
                 yield
         rebalances = [self._rebalance(group) for group in groups]
-        gaps, total, waiting = [], len(rows), sum(bool(row["waiting"]) for row in rows)
+        gaps, total, blocked = [], len(rows), sum(_blocked_ms(row) >= 0 for row in rows)
         if parameters.flag("local"):
             self._observe_for_a_while()
         else:
@@ -60,11 +60,12 @@ class Connections:
             for other in others.values():
                 rows += other["connections"]
                 rebalances += other["rebalances"]
-                total, waiting = total + other["total"], waiting + other["waiting"]
-        rows.sort(key=lambda row: (-len(row["waiting"]), -max((each["ms"] for each in row["waiting"]), default=0)))
+                total, blocked = total + other["total"], blocked + other["blocked"]
+        # The others keep their places from one refresh to the next, so that paging misses none of them.
+        rows.sort(key=lambda row: (-_blocked_ms(row), row["client"], row["broker"], row["id"]))
         result = {
             "total": total,
-            "waiting": waiting,
+            "blocked": blocked,
             "offset": offset,
             "connections": rows[offset : offset + limit],
             "rebalances": rebalances,
@@ -99,8 +100,15 @@ class Connections:
                 seen.remove(known)
             since_ms = idle_ms if known is None else self._broker.clock.monotonic_ms() - known.began_ms
             api = apis.APIS.get(api_key)
-            what = self._reason(api_key, known, connection, groups)
-            waiting.append({"api": "?" if api is None else api.name, "ms": max(round(since_ms), 0), "what": what})
+            injected = self._injected_reason(api_key, connection)
+            waiting.append(
+                {
+                    "api": "?" if api is None else api.name,
+                    "ms": max(round(since_ms), 0),
+                    "what": injected or self._reason(api_key, known, connection, groups),
+                    "long_poll": not injected and api_key in (apis.FETCH, apis.SHARE_FETCH),
+                }
+            )
         return {
             "broker": self._broker.node_id,
             "id": f"{listener}-{connection.id}",
@@ -126,15 +134,19 @@ class Connections:
 
     # -- reasons
 
-    def _reason(
-        self, api_key: int, known: RequestCall | None, connection: Connection, groups: list[WaitingGroup]
-    ) -> str:
-        """Describe what a pending request is waiting for. Returns "" if the reason is unknown."""
+    def _injected_reason(self, api_key: int, connection: Connection) -> str:
+        """Name the fault rule or control that holds a pending request. Returns "" if there is none."""
         faults = None if self._broker.policies is None else self._broker.policies.faults
         if faults is not None and (rule := faults.delaying.get(connection, {}).get(api_key)) is not None:
             return f"the fault rule {rule.name}"
         if faults is not None and faults.is_held(api_key):
             return "a control that has paused the clients"
+        return ""
+
+    def _reason(
+        self, api_key: int, known: RequestCall | None, connection: Connection, groups: list[WaitingGroup]
+    ) -> str:
+        """Describe what a pending request is waiting for. Returns "" if the reason is unknown."""
         if api_key in (apis.JOIN_GROUP, apis.SYNC_GROUP):
             return _group_reason(api_key, connection, groups)
         request: Any = None if known is None else known.request
@@ -164,6 +176,11 @@ class Connections:
             f"broker {broker_id} to replicate {', '.join(names[:_LISTED])}{' …' if len(names) > _LISTED else ''}"
             for broker_id, names in sorted(behind.items())
         )
+
+
+def _blocked_ms(row: Json) -> int:
+    """Return how long a connection has been waiting for something other than new records, or -1."""
+    return max((each["ms"] for each in row["waiting"] if not each["long_poll"]), default=-1)
 
 
 def _group_reason(api_key: int, connection: Connection, groups: list[WaitingGroup]) -> str:

@@ -4,6 +4,8 @@ import base64
 import csv
 import io
 import json
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
 import pytest
 from confluent_kafka import Producer
@@ -11,7 +13,10 @@ from confluent_kafka import Producer
 from compat.harness.waiting import wait_until
 from klamm.client.acls import Acl
 from klamm.console.acls import why_useless
+from klamm.kproto.messages.fetch import FetchRequest
+from klamm.kproto.messages.list_groups import ListGroupsRequest
 from klamm.testing import Cluster
+from klamm.testing.wire import WireClient
 from tests.console.running import Console
 
 
@@ -97,6 +102,44 @@ def test_a_blocked_request_names_its_fault_rule(cluster, console, rule):
     producer.flush(60)
 
 
+def test_connections_have_pages_that_begin_with_the_blocked_one(cluster, console):
+    cluster.create_topic("quiet")
+    partitions = [FetchRequest.FetchTopic.FetchPartition(partition_max_bytes=1000)]
+    topics = [FetchRequest.FetchTopic(topic="quiet", partitions=partitions)]
+    names = [f"crowd-{number:03}" for number in range(230)]
+    with ExitStack() as stack:
+        stack.enter_context(cluster.fault("hold", api="ListGroups"))
+        *polling, blocked = (
+            stack.enter_context(WireClient(cluster.bootstrap_servers, client_id=each)) for each in names
+        )
+        for client in polling:
+            client.send(FetchRequest(max_wait_ms=600_000, min_bytes=1, topics=topics), 11)
+        blocked.send(ListGroupsRequest(), 0)
+
+        def pages():
+            found = [console.get("connections", search="crowd", offset=offset) for offset in (0, 200)]
+            return sum(bool(row["waiting"]) for page in found for row in page["connections"]) == len(names) and found
+
+        first, second = wait_until(pages)
+    assert (first["total"], first["blocked"], len(first["connections"])) == (230, 1, 200)
+    assert [row["client"] for row in first["connections"] + second["connections"]] == [names[-1], *names[:-1]]
+
+
+@pytest.mark.parametrize(("partition_count", "status"), [(1, 200), (4, 409)])
+def test_a_recreated_topic_keeps_its_settings_if_a_client_creates_it_first(cluster, console, partition_count, status):
+    name = f"raced-{partition_count}"
+    console.post("topics", name=name, partitions=3, settings={"cleanup.policy": "compact"})
+    with ThreadPoolExecutor() as threads:
+        with cluster.fault("hold", api="CreateTopics", side="request", client_id="klamm-console") as fault:
+            body = json.dumps({"name": name}).encode()
+            response = threads.submit(console.ask, "/api/topic/recreate", body, Content_Type="application/json")
+            wait_until(lambda: fault.hits)
+            cluster.create_topic(name, partition_count)
+        assert response.result().status == status
+    topic = console.get("topic", name=name)
+    assert (topic["partitions"], topic["compacted"]) == (max(partition_count, 3), True)
+
+
 def test_a_reset_is_refused_if_its_preview_is_out_of_date(cluster, console):
     cluster.produce("shifted", values=list("abcde"))
     cluster.seek("shifter", "shifted", to=5)
@@ -142,7 +185,11 @@ def test_a_copy_can_pass_over_a_record_that_its_filter_cannot_decode(console):
         ({"host": "localhost"}, "such as 127.0.0.1"),
         ({"name": "ord*"}, "use the prefix ord"),
         ({"name": "*", "pattern_type": "PREFIXED"}, "use the literal name *"),
-        ({"principal": "User:CN=a, O=b", "name": "*", "host": "::1"}, ""),
+        ({"principal": "User:CN=a, O=b", "name": "*", "host": "0:0:0:0:0:0:0:1"}, ""),
+        ({"host": "::1"}, "write 0:0:0:0:0:0:0:1"),
+        ({"host": "2001:0DB8::A"}, "write 2001:db8:0:0:0:0:0:a"),
+        ({"host": "::ffff:10.0.0.1"}, "write 10.0.0.1"),
+        ({"host": "2001:db8::/32"}, ""),
         ({"principal": "Group:admins"}, ""),
     ],
 )

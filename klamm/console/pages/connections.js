@@ -1,7 +1,7 @@
 // Who is blocked, on what: all connections with their waiting requests.
 
 import { address, api, change, useLive } from "./api.js";
-import { duration, plural } from "./format.js";
+import { duration, number, plural } from "./format.js";
 import { CopyAs, Empty, Link, offsetOf, Pager, Search, Status } from "./parts.js";
 import { curl } from "./snippets.js";
 import { html } from "./vendor/preact-htm.js";
@@ -20,7 +20,7 @@ export function ConnectionsPage({ parameters }) {
     <div class="bar">
       <${Search} value=${search} placeholder="Client, host or software"
         onChange=${(text) => change({ search: text, offset: null })} />
-      ${page && html`<span class="dim">${plural(page.total, "connection")}, ${page.waiting} with waiting requests</span>`}
+      ${page && html`<span class="dim">${plural(page.total, "connection")}, ${number(page.blocked)} blocked</span>`}
     </div>
     <${Status} of=${live} />
     ${page?.rebalances.map((each) => html`<${Rebalance} key=${each.group} rebalance=${each} />`)}
@@ -36,11 +36,11 @@ export function ConnectionsPage({ parameters }) {
 function Row({ connection }) {
   const { client, software, host, waiting, idle_ms: idle, apis, broker, listener } = connection;
   const lines = (text) => waiting.map((request) => html`<div>${text(request)}</div>`);
-  return html`<tr class=${waiting.length ? "" : "dim"} title=${`Requests so far: ${apis.join(", ")}`}>
+  return html`<tr class=${waiting.every((request) => request.long_poll) ? "dim" : ""} title=${`Requests so far: ${apis.join(", ")}`}>
     <td class="name">${client || html`<span class="null">no client id</span>`}</td>
     <td>${waiting.length ? lines((request) => request.api) : "none"}</td>
     <td class="number">${waiting.length ? lines((request) => duration(request.ms)) : `idle ${duration(idle)}`}</td>
-    <td>${lines((request) => request.what || "–")}</td>
+    <td>${lines((request) => request.what || (request.long_poll ? "new records" : "–"))}</td>
     <td class="number">${broker}</td>
     <td class="name">${software}</td>
     <td title=${`Listener ${listener}`}>${host}</td>
