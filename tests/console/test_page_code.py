@@ -92,6 +92,12 @@ def test_fields_of_json() -> None:
     assert called("columns.js", "page.fieldOf", calls) == [field for _, _, field in cases]
 
 
+def test_json_shows_letters_for_their_escapes() -> None:
+    unchanged = r'["\\u00fc", "\u0022\u005c\u000a", "\u202e\u00a0", "\ud83d", "\u00f'
+    calls = [[json.dumps({"Müller": "\\é😀"})], [unchanged]]
+    assert called("json.js", "page.readable", calls) == [r'{"Müller": "\\é😀"}', unchanged]
+
+
 def b64(data: bytes | None) -> dict[str, str] | None:
     return None if data is None else {"format": "base64", "text": base64.b64encode(data).decode()}
 

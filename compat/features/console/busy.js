@@ -13,7 +13,7 @@ const openMenu = (page, title) => page.locator("summary", { hasText: title }).fi
 
 // Waits until the page has been drawn again with new data. Its request for events comes after that.
 async function refresh(page) {
-  await page.waitForResponse(async (response) => response.url().includes("/api/polls/next") && /event: 0/.test(await response.text().catch(() => "")), { timeout: 4000 }).catch(() => {});
+  await page.waitForResponse(async (response) => response.url().includes("/api/polls/next") && /event: 0/.test(await response.text().catch(() => "")));
   await page.evaluate(() => new Promise((resolve) => globalThis.requestAnimationFrame(() => setTimeout(resolve))));
 }
 
@@ -94,6 +94,12 @@ const checks = {
     await doubleClick(button(page, "Create"));
     await has(11, "partitions", "fresh");
     await has("7200000", "setting", "fresh", "retention.ms");
+    await page.getByRole("link", { name: "Topics", exact: true }).click();
+    await page.getByPlaceholder("Find a topic").fill("fresher");
+    await see(page, "No topic has this name.");
+    await button(page, "New topic").click();
+    await button(page, "Create").click();
+    await has(1, "partitions", "fresher");
   },
   async "a first record appears, and is sent once"(page) {
     await witness("create", "first");
@@ -145,8 +151,10 @@ const checks = {
     await openMenu(page, "Change");
     await button(page, "Delete").click();
     await see(page, "all schemas of the Schema Registry");
-    await type(page, [question(page).getByRole("textbox"), "_schema"]);
-    assert.ok(await button(page, "Delete the topic").isDisabled());
+    await type(page, [question(page).getByRole("textbox"), "_schemas"]);
+    await button(page, "Delete the topic").click({ trial: true });
+    await question(page).getByRole("textbox").press("Backspace");
+    await eventually(async () => assert.ok(await button(page, "Delete the topic").isDisabled()));
   },
   async "a shift is made once, and its preview is never stale"(page) {
     await witness("create", "shifted");
@@ -163,6 +171,15 @@ const checks = {
     await dialog(page).getByLabel("Position").selectOption("time");
     await dialog(page).getByRole("table").waitFor({ state: "detached" });
     assert.deepEqual(await witness("committed", "shifter"), { busy: 0, shifted: 7 });
+  },
+  async "a refresh changes no field of a begun draft"(page) {
+    await witness("create", "second");
+    await witness("commit", "widening", "second", 0);
+    await page.goto(`${root}group?id=widening&reset=1`);
+    await dialog(page).getByLabel("Position").selectOption("latest");
+    await witness("commit", "widening", "busy", 0);
+    await page.locator("table.lags").getByText("busy").waitFor();
+    assert.equal(await dialog(page).getByLabel("Topic").inputValue(), "second");
   },
   async "forgetting offsets and deleting a group wait for an answer"(page) {
     await witness("create", "read");
@@ -272,6 +289,34 @@ const checks = {
     await witness("produce", "flood", ["a needle", ...Array(30000).fill("hay")]);
     await see(page, "a needle");
     await see(page, "1 record matches");
+  },
+  async "a row flashes only when it arrives, and shows its letters"(page) {
+    await witness("create", "flashing");
+    await page.goto(`${root}topic?name=flashing`);
+    await see(page, "There are no records here.");
+    await witness("produce", "flashing", Array(150).fill('{"name": "M\\u00fcller"}'));
+    await see(page, "1 to 100 of 150");
+    await page.waitForFunction(() => globalThis.document.querySelector(".new") && !globalThis.document.getAnimations().length);
+    await button(page, "Next").first().click();
+    await see(page, "101 to 150 of 150");
+    assert.equal(await page.locator(".new").count(), 0);
+    await page.getByText('{"name": "Müller"}').first().click();
+    await page.locator(".record").getByText('"Müller"').waitFor();
+  },
+  async "a live list frees the rows that have left its page"(page) {
+    await witness("create", "passing");
+    await page.goto(`${root}topic?name=passing`);
+    await see(page, "There are no records here.");
+    // Each round leaves some rows of the one before on the page.
+    for (let round = 0; round < 7; round++) {
+      await witness("produce", "passing", Array(60).fill(`round ${round}`));
+      await see(page, `round ${round}`);
+      if (round === 3) await page.evaluate(() => void (globalThis.passed = new WeakRef(globalThis.document.querySelector("tr[data-record]"))));
+    }
+    await eventually(async () => {
+      await page.requestGC();
+      assert.ok(await page.evaluate(() => !globalThis.passed.deref()), "a row that is long gone is still in memory");
+    });
   },
   async "a deleted subject and a missing version are named"(page) {
     await witness("register", "linked-value", record("Linked"));

@@ -17,7 +17,13 @@ const timeClick = (page, target, awaited) => page.evaluate(async ([selector, exp
   return Math.round(performance.now() - begun);
 }, [target, awaited]);
 
+// Memory is measured before the clicks, because a turn of the page can free what the live list has kept.
 async function measure(context, page) {
+  const tab = await context.newCDPSession(page);
+  await tab.send("HeapProfiler.collectGarbage");
+  const { usedSize } = await tab.send("Runtime.getHeapUsage");
+  const { nodes, jsEventListeners: listeners } = await tab.send("Memory.getDOMCounters");
+  await tab.send("Performance.enable", { timeDomain: "threadTicks" });
   const opening = [];
   const turning = [];
   for (let click = 0; click < CLICKS; click++) {
@@ -26,10 +32,8 @@ async function measure(context, page) {
     turning.push(await timeClick(page, ".pager button:nth-of-type(4)", ".pager button:nth-of-type(4):disabled"));
     await timeClick(page, ".pager button", ".pager button:first-child:disabled");
   }
-  const tab = await context.newCDPSession(page);
-  await tab.send("HeapProfiler.collectGarbage");
-  const { usedSize } = await tab.send("Runtime.getHeapUsage");
-  const { nodes } = await tab.send("Memory.getDOMCounters");
+  const { metrics } = await tab.send("Performance.getMetrics");
+  await tab.detach();
   const { processInfo } = await (await context.browser().newBrowserCDPSession()).send("SystemInfo.getProcessInfo");
   const residentKb = ({ id }) => Number(/VmRSS:\s*(\d+)/.exec(fs.readFileSync(`/proc/${id}/status`, "utf8"))[1]);
   const summary = (times) => ({ median: times.sort((one, other) => one - other)[CLICKS >> 1], max: times.at(-1) });
@@ -38,9 +42,12 @@ async function measure(context, page) {
     topic: await page.locator(".facts span").nth(1).textContent(),
     open_record_ms: summary(opening),
     last_page_ms: summary(turning),
+    // The main thread's CPU time depends much less on the machine's load.
+    cpu_ms_per_click: Math.round((1000 * metrics.find(({ name }) => name === "TaskDuration").value) / (4 * CLICKS)),
     heap_mb: Math.round(usedSize / 1e5) / 10,
     renderer_mb: Math.round(Math.max(...processInfo.filter(({ type }) => type === "renderer").map(residentKb)) / 1000),
     nodes,
+    listeners,
   };
 }
 

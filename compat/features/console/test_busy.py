@@ -22,7 +22,7 @@ def test_forms_change_only_what_was_asked_and_lists_stay_true(tmp_path):
     ):
         results = drive("busy.js", cluster.console_url, tmp_path, Witness(cluster))
     assert [result for result in results if "error" in result] == []
-    assert len(results) == 20
+    assert len(results) == 23
 
 
 @pytest.mark.needs("java", "mvn")

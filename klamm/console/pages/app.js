@@ -16,7 +16,13 @@ import { SchemasPage } from "./schemas.js";
 import { server } from "./snippets.js";
 import { TopicPage } from "./topic.js";
 import { TopicsPage } from "./topics.js";
-import { html, render, useEffect, useState } from "./vendor/preact-htm.js";
+import { Component, html, render, useEffect, useState } from "./vendor/preact-htm.js";
+
+// This version of Preact leaves a removed component linked to the last tree that had it, and htm caches parts of the first
+// tree. From there, each row of a live list would keep the next one in memory. `__v.__` is the element's parent.
+Component.prototype.componentWillUnmount = function unlink() {
+  this.__v.__ = null;
+};
 
 const VIEWS = {
   topics: TopicsPage,

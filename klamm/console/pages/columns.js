@@ -1,6 +1,6 @@
 // Fields of records as columns. A column has the name that filters use: `value.customer.id`, `headers.trace`.
 
-import { fields, find, isJson, parse, unquoted } from "./json.js";
+import { fields, find, isJson, parse, readable, unquoted } from "./json.js";
 import { Check, Menu } from "./parts.js";
 import { colourOf } from "./tree.js";
 import { html } from "./vendor/preact-htm.js";
@@ -35,7 +35,7 @@ export function Field({ row, column }) {
   const json = fieldOf(row, column);
   if (json === undefined) return html`<td class="field dim" title="This long value is truncated in the list. Open the record to see it.">?</td>`;
   if (json === null) return html`<td class="field"></td>`;
-  const text = (json[0] === '"' && unquoted(json)) || json;
+  const text = (json[0] === '"' && unquoted(json)) || readable(json);
   const shown = text.length > CHARACTERS ? `${text.slice(0, CHARACTERS)}…` : text;
   return html`<td class=${`field ${colourOf(json)}`} title=${shown}>${shown}</td>`;
 }

@@ -3,6 +3,7 @@
 import { ask, send } from "./api.js";
 import { number, plural } from "./format.js";
 import { Act, Choice, Discard, Form, Outcome, useForm } from "./forms.js";
+import { shownText } from "./json.js";
 import { Check, Dialog, Problem, Warnings } from "./parts.js";
 import { html } from "./vendor/preact-htm.js";
 
@@ -108,7 +109,7 @@ function Report({ result }) {
 /** @param {{ rows: Example[] }} properties */
 function Examples({ rows }) {
   const cell = (/** @type {Part} */ part) => html`<td class=${part.kind === "null" ? "null" : "text"}>
-    ${part.kind === "null" ? "null" : part.text.slice(0, 60)}</td>`;
+    ${part.kind === "null" ? "null" : shownText(part).slice(0, 60)}</td>`;
   return html`<div class="scroll short"><table>
     <thead><tr><th class="number">Partition</th><th class="number">Offset</th><th>Key</th><th>Value</th><th class="number">To partition</th></tr></thead>
     <tbody>${rows.map((row) => html`<tr>

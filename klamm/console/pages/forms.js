@@ -9,16 +9,17 @@ import { html, useEffect, useState } from "./vendor/preact-htm.js";
 
 const forms = new Map();
 
-// `id` names the form, and `initial` has the values of the fields that the user has not edited.
+// `id` names the form, and `initial` has the values of its fields until the first edit.
 // `save(draft, allow)` makes the change, and returns the outcome. `allow` has the kinds of findings that the user has
 // overridden. Afterwards the draft is dropped, unless the form `keeps` it as the start of the next one.
+// A form that closes itself returns no outcome, and begins anew.
 export function useForm(id, initial, save, { keeps = false } = {}) {
   if (!forms.has(id)) forms.set(id, shared({}));
   const store = forms.get(id);
   const state = store.use();
   // An outcome that has been seen is forgotten with the form. One that arrives later waits for the next visit.
   useEffect(() => () => store.value.isSaved && store.set({}), [store]);
-  const draftOf = ({ edits }) => ({ ...initial, ...edits });
+  const draftOf = ({ edits }) => edits ?? initial;
 
   async function submit({ allow = [], again = false } = {}) {
     const { edits, isBusy, isSaved } = store.value;
@@ -26,13 +27,13 @@ export function useForm(id, initial, save, { keeps = false } = {}) {
     store.set({ edits, isBusy: true });
     try {
       const outcome = await save(draftOf({ edits }), allow);
-      store.set({ edits: keeps ? edits : undefined, outcome, isSaved: true });
+      store.set(outcome === undefined ? {} : { edits: keeps ? edits : undefined, outcome, isSaved: true });
     } catch (error) {
       store.set({ edits, error, allowed: allow });
     }
   }
 
-  const set = (changes) => store.value.isBusy || store.set({ edits: { ...store.value.edits, ...changes } });
+  const set = (changes) => store.value.isBusy || store.set({ edits: { ...draftOf(store.value), ...changes } });
   const draft = draftOf(state);
   return {
     ...state,
@@ -71,7 +72,7 @@ export const Discard = ({ form }) =>
 // The outcome of a form, to be placed beside its button. A refusal has its way out, a button named `anyway`.
 export function Outcome({ form, anyway = "Go on anyway" }) {
   if (form.isBusy) return html`<p class="dim" role="status">Working…</p>`;
-  if (form.isSaved) return form.outcome ? html`<p class="done" role="status">${form.outcome}</p>` : null;
+  if (form.isSaved) return html`<p class="done" role="status">${form.outcome}</p>`;
   const findings = form.error?.body?.findings;
   if (!findings?.length) return html`<${Problem} text=${form.error?.message} />`;
   const allow = [...form.allowed, ...findings.map(({ kind }) => kind)];

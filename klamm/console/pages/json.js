@@ -56,6 +56,14 @@ export function unquoted(json) {
   }
 }
 
+const ESCAPE = /\\(?:\\|ud[89ab][\da-f]{2}\\ud[c-f][\da-f]{2}|u[\da-f]{4})/gi;
+
+// Returns equivalent JSON with ü for \u00fc. What is invisible, or needs its escape, keeps it.
+export const readable = (json) => json.replace(ESCAPE, (escape) => {
+  const character = unquoted(`"${escape}"`);
+  return /[\p{C}\p{Z}"\\]/u.test(character) ? escape : character;
+});
+
 // The step from a node to one of its items, as filters write it.
 const step = (item, index) => (item.name === undefined ? `[${index}]` : `.${unquoted(item.name)}`);
 
@@ -82,3 +90,6 @@ const JSON_KINDS = ["json", "avro", "protobuf", "json schema", "internal"];
 
 // Whether the text of a key or value is JSON.
 export const isJson = (part) => JSON_KINDS.includes(part.kind);
+
+// The text of a key or value, for display.
+export const shownText = (part) => (isJson(part) ? readable(part.text) : part.text);

@@ -12,7 +12,7 @@ export const idOf = (row) => `${row.partition}.${row.offset}`;
 export const UNREAD = { rows: [], held: [], warnings: [], leftOut: [], unread: [], isReading: true, reading: 0 };
 
 // Returns the list after an event of its stream, or after `release` or `stop` from the user.
-export function after(list, { name, value, isNewest, isHeld }) {
+export function after(list, { name, value, isNewest, isHeld, at }) {
   // The rows of an earlier scan stay until this one has some of its own, so that the page does not jump.
   const scanned = () => (list.isRenewing ? { ...UNREAD, progress: list.progress, reading: list.reading + 1 } : list);
   switch (name) {
@@ -35,7 +35,7 @@ export function after(list, { name, value, isNewest, isHeld }) {
     }
     case "new": {
       if (!isNewest && !list.isComplete) return list; // they come after records that the list has not reached
-      const added = [...value.gaps.map((gap) => ({ gap })), ...value.rows.map((row) => ({ ...row, isNew: !isHeld }))];
+      const added = [...value.gaps.map((gap) => ({ gap })), ...value.rows.map((row) => ({ ...row, arrivedAt: at }))];
       let held = [...list.held, ...added];
       if (held.length > ROWS_MAX) held = [{ gap: "Records left out, because too many arrived during the pause" }, ...held.slice(1 - ROWS_MAX)];
       return isHeld ? { ...list, held } : after({ ...list, held }, { name: "release", isNewest });
@@ -66,7 +66,7 @@ export function useRecords(wanted, limit, isHeld) {
   const key = JSON.stringify(wanted);
   const isNewest = wanted.start === "newest";
   const [state, dispatch] = useReducer((before, event) => ({ ...after(before.key === event.key ? before : UNREAD, event), key: event.key }), UNREAD);
-  const tell = (name, value) => dispatch({ key, name, value, isNewest, isHeld });
+  const tell = (name, value) => dispatch({ key, name, value, isNewest, isHeld, at: Date.now() });
   const list = state.key === key ? state : UNREAD;
   const [round, setRound] = useState(0);
   const reload = () => {

@@ -5,13 +5,14 @@ import { Columns, columnsOf, columnsText, Field } from "./columns.js";
 import { CopyRecords } from "./copy.js";
 import { inputTime, number, parseInputTime, plural, zone } from "./format.js";
 import { Act, Outcome, useForm } from "./forms.js";
+import { shownText } from "./json.js";
 import { Check, CopyAs, Empty, Kind, Menu, offsetOf, Pager, Problem, Search, Select, Time, usePointing, Warnings } from "./parts.js";
 import { FORMATS } from "./produce.js";
 import { Detail } from "./record.js";
 import { idOf, ROWS_MAX, useRecords } from "./record_list.js";
 import { forRecords } from "./snippets.js";
 import { Mark, useTransactions } from "./transactions.js";
-import { html, useEffect, useMemo, useRef } from "./vendor/preact-htm.js";
+import { Component, html, useEffect, useRef } from "./vendor/preact-htm.js";
 
 const STEP = 100;
 const STARTS = [
@@ -22,6 +23,8 @@ const STARTS = [
 ];
 const DECODERS = [["auto", "auto"], ...FORMATS.filter(([format]) => format !== "null")];
 const HOUR_MS = 3600000;
+// A row flashes when it arrives, and not when a later turn of the page shows it.
+const NEW_MS = 1000;
 
 // Changes which records the list has.
 const choose = (changes) => change({ record: null, limit: null, offset: null, ...changes });
@@ -150,6 +153,18 @@ function Table({ list, rows, columns, parameters, pointing }) {
   </table></div>`;
 }
 
+// Calls `draw` again only if one of the values in `of` has changed. With `useMemo`, an element would keep the whole table
+// that it was first drawn in, whose rows keep earlier tables in turn, so a live list would never free any of them.
+class Unchanged extends Component {
+  shouldComponentUpdate({ of }) {
+    return of.some((value, index) => value !== this.props.of[index]);
+  }
+
+  render({ draw }) {
+    return draw();
+  }
+}
+
 // `openIn`: the parameters of the address if they name this record.
 function Row({ row, state, columns, openIn }) {
   const id = idOf(row);
@@ -157,7 +172,7 @@ function Row({ row, state, columns, openIn }) {
   useEffect(() => {
     if (openIn && element.current.getBoundingClientRect().bottom > innerHeight) element.current.scrollIntoView();
   }, []);
-  const line = useMemo(() => html`<tr ref=${element} data-record=${id} class=${`${openIn ? "open" : ""} ${row.isNew ? "new" : ""} ${state || ""}`}>
+  const line = () => html`<tr ref=${element} data-record=${id} class=${`${openIn ? "open" : ""} ${Date.now() - row.arrivedAt < NEW_MS ? "new" : ""} ${state || ""}`}>
     <td><${Time} ms=${row.timestamp} /></td>
     <td class="number">${row.partition}</td>
     <td class="number"><${Mark} state=${state} /><button class="plain" aria-expanded=${Boolean(openIn)}>${number(row.offset)}</button></td>
@@ -166,16 +181,17 @@ function Row({ row, state, columns, openIn }) {
     <td class="data"><${Part} part=${row.value} />
       ${row.headers.length > 0 && html`<span class="headers">${row.headers.map(([key, value]) => html`<span><b>${key}</b> ${value ?? html`<i>null</i>`}</span>`)}</span>`}
     </td>
-  </tr>`, [row, state, columns.join(), Boolean(openIn)]);
-  return html`${line}
+  </tr>`;
+  return html`<${Unchanged} of=${[row, state, columns.join(), Boolean(openIn)]} draw=${line} />
     ${openIn && html`<tr class="detail"><td colspan=${5 + columns.length}><${Detail} id=${id} parameters=${openIn} /></td></tr>`}`;
 }
 
 const LINE_CHARACTERS = 600;
 
-export function Part({ part: { kind, text, problem } }) {
+export function Part({ part }) {
+  const { kind, text, problem } = part;
   if (kind === "null") return html`<span class="null">null</span>`;
   return html`${problem && html`<span class="tag mark bad" title=${problem}>not decoded</span>`}
     <${Kind} kind=${kind} />
-    ${text ? html`<span class="shown">${text.slice(0, LINE_CHARACTERS)}</span>` : html`<span class="null">empty</span>`}`;
+    ${text ? html`<span class="shown">${shownText(part).slice(0, LINE_CHARACTERS)}</span>` : html`<span class="null">empty</span>`}`;
 }

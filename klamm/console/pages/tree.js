@@ -1,7 +1,7 @@
 // JSON with colours and folds. Only what is unfolded is in the document, so large values stay fast.
 
 import { number, plural } from "./format.js";
-import { parse } from "./json.js";
+import { parse, readable } from "./json.js";
 import { html, useMemo, useState } from "./vendor/preact-htm.js";
 
 const LINES = 400;
@@ -38,10 +38,10 @@ export function Long({ text, most = 50000 }) {
 function Node({ text, node, comma }) {
   const [isOpen, setOpen] = useState(Boolean(node.isOpen));
   const [count, setCount] = useState(ITEMS);
-  const name = node.name !== undefined && html`<span class="json-name">${node.name}</span>${": "}`;
+  const name = node.name !== undefined && html`<span class="json-name">${readable(node.name)}</span>${": "}`;
   const { items } = node;
   if (!items) {
-    const json = text.slice(node.start, node.end);
+    const json = readable(text.slice(node.start, node.end));
     return html`<div>${name}<span class=${colourOf(json)}><${Long} text=${json} most=${CHARACTERS} /></span>${comma}</div>`;
   }
   const [first, last, word] = text[node.start] === "{" ? ["{", "}", "field"] : ["[", "]", "item"];
