@@ -28,6 +28,11 @@ ROWS_MAX: Final = 1000
 _PER_STEP: Final = 50
 _LISTED: Final = 5
 _WATCHED_MS: Final = 10_000.0
+_LONG_POLLS: Final = dict.fromkeys((apis.FETCH, apis.SHARE_FETCH), "new records") | dict.fromkeys(
+    (apis.HEARTBEAT, apis.CONSUMER_GROUP_HEARTBEAT, apis.SHARE_GROUP_HEARTBEAT, apis.STREAMS_GROUP_HEARTBEAT),
+    "a change in its group",
+)
+"""The requests that a broker holds while there is no news, and what they wait for."""
 
 
 class Connections:
@@ -106,7 +111,7 @@ class Connections:
                     "api": "?" if api is None else api.name,
                     "ms": max(round(since_ms), 0),
                     "what": injected or self._reason(api_key, known, connection, groups),
-                    "long_poll": not injected and api_key in (apis.FETCH, apis.SHARE_FETCH),
+                    "long_poll": not injected and api_key in _LONG_POLLS,
                 }
             )
         return {
@@ -158,7 +163,7 @@ class Connections:
             )
         if api_key == apis.PRODUCE:
             return self._replication_reason()
-        return ""
+        return _LONG_POLLS.get(api_key, "")
 
     def _replication_reason(self) -> str:
         """Describe what a Produce request is waiting for: lagging followers, or the disk if no follower lags."""
@@ -179,7 +184,7 @@ class Connections:
 
 
 def _blocked_ms(row: Json) -> int:
-    """Return how long a connection has been waiting for something other than new records, or -1."""
+    """Return how long a connection has been waiting for a request that is no long poll, or -1."""
     return max((each["ms"] for each in row["waiting"] if not each["long_poll"]), default=-1)
 
 

@@ -5,10 +5,10 @@ import csv
 import io
 import json
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 import pytest
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer
 
 from compat.harness.waiting import wait_until
 from klamm.client.acls import Acl
@@ -138,6 +138,20 @@ def test_a_recreated_topic_keeps_its_settings_if_a_client_creates_it_first(clust
         assert response.result().status == status
     topic = console.get("topic", name=name)
     assert (topic["partitions"], topic["compacted"]) == (max(partition_count, 3), True)
+
+
+def test_an_idle_consumer_is_not_blocked(cluster, console):
+    cluster.create_topic("idle")
+    config = {"bootstrap.servers": cluster.bootstrap_servers, "group.id": "idle", "client.id": "idler"}
+    with closing(Consumer(config | {"group.protocol": "consumer"})) as consumer:
+        consumer.subscribe(["idle"])
+
+        def long_polls():
+            consumer.poll(0.01)
+            rows = console.get("connections", search="idler")["connections"]
+            return {each["api"] for row in rows for each in row["waiting"] if each["long_poll"]}
+
+        wait_until(lambda: long_polls() == {"Fetch", "ConsumerGroupHeartbeat"})
 
 
 def test_a_reset_is_refused_if_its_preview_is_out_of_date(cluster, console):

@@ -40,7 +40,7 @@ function Row({ connection }) {
     <td class="name">${client || html`<span class="null">no client id</span>`}</td>
     <td>${waiting.length ? lines((request) => request.api) : "none"}</td>
     <td class="number">${waiting.length ? lines((request) => duration(request.ms)) : `idle ${duration(idle)}`}</td>
-    <td>${lines((request) => request.what || (request.long_poll ? "new records" : "–"))}</td>
+    <td>${lines((request) => request.what || "–")}</td>
     <td class="number">${broker}</td>
     <td class="name">${software}</td>
     <td title=${`Listener ${listener}`}>${host}</td>

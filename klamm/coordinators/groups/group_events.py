@@ -101,7 +101,7 @@ class GroupEvents:
         self.last += 1
         if len(held := tuple(islice(holders, HOLDERS_MAX + 1))) > HOLDERS_MAX:
             held = ()
-        events = self.groups[group_id] = self.groups.pop(group_id, None) or deque()
+        events = self.groups[group_id] = self.groups.pop(group_id) if group_id in self.groups else deque()
         events.append(GroupEvent(self.last, self._clock.time_ms(), group_id, held, kind, text, **fields))
         self._count += 1
         if len(events) > OF_GROUP_MAX:
