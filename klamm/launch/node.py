@@ -164,6 +164,7 @@ class NodeInProcess:
             if plan.logs_requests:
                 from klamm.server.network.request_log import BrokerRecorder
 
+                broker.keep_group_events()
                 self.request_recorder = self.request_recorder or BrokerRecorder()
                 self.request_recorder.attach(broker)
             if plan.holds_clients:

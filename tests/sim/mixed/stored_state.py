@@ -51,7 +51,7 @@ _NOT_STATE = {
     "CommittedOffset": ("order",),
     "ClassicGroup": ("_sessions", "_subscriptions"),
     "EpochGroup": ("changes", "_checked_topics", "_checked_epoch"),
-    "ConsumerGroup": ("_taken", "_holding"),
+    "ConsumerGroup": ("_taken",),
     "ShareGroup": ("_has_unassigned",),
     "StreamsGroup": ("_holders",),
 }
