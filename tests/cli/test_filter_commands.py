@@ -89,6 +89,7 @@ def test_a_mistaken_filter_changes_nothing(console, topic, text):
     ("values", "text", "status"),
     [
         (["sent", "open"] * 5, "spent", 0),
+        (["cancelled", "open"] * 5, "canceled", 1),
         (["aB", "x7", "Qq"], "Ab", 0),
         (["FAILED", "DONE"], "failed", 1),
         (["inProgress", "done"] * 5, "inprogress", 1),

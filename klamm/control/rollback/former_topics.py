@@ -1,4 +1,4 @@
-"""The topics that a reset or restore deletes: the definitions with which they return, and the report's facts."""
+"""The topics that a reset or restore deletes: their definitions for `keep_topics`, and what the report must know."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.client import topics
 from klamm.control.seed import NewTopic
-from klamm.control.topic_data.topics import CreatedTopics, automatic_topics
+from klamm.control.topic_data.topics import automatic_topics
 from klamm.kproto.uuids import uuid_text
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 from klamm.metadata.image.image import TOPIC_RESOURCE
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
 
     from klamm.client.operation import Operation
     from klamm.control.call import ControlCall
-    from klamm.control.node_context import NodeContext
     from klamm.metadata.image.image import MetadataImage
 
     Definitions = Mapping[str, NewTopic]
@@ -36,8 +35,6 @@ class FormerTopics:
         """Each deleted topic, by the text of its id."""
         self.lost: dict[str, NewTopic] = {}
         """The definitions of the topics that were not created again, by name."""
-        self.of_applications: dict[str, NewTopic] = {}
-        """Those that a client had created explicitly. klamm's brokers auto-create them with the same definition."""
 
 
 async def note_deletion(call: ControlCall, deleted: Definitions, recreated: Collection[str]) -> None:
@@ -55,27 +52,6 @@ async def note_deletion(call: ControlCall, deleted: Definitions, recreated: Coll
     for entries in former.by_id, former.lost:
         for key in list(entries)[:-_KEPT_MAX]:
             del entries[key]
-
-
-async def keep_definitions(call: ControlCall, deleted: Definitions) -> None:
-    """Let the topics that an application has created return as they were, if a client auto-creates them.
-
-    An application creates its topics only at its startup. What a control has created belongs to one test or the seed.
-    """
-    former, by_controls = call.cluster.singleton(FormerTopics), call.cluster.singleton(CreatedTopics).by_controls
-    chosen = {topic.name: topic for topic in undeclared(deleted, ()) if topic.name not in by_controls}
-    by_controls.difference_update(topic.name for topic in deleted.values())
-    for name in set[str]().union(*await call.run_on_brokers(automatic_topics, [*chosen])) if chosen else ():
-        del chosen[name]
-    if chosen:
-        former.of_applications = dict(list((former.of_applications | chosen).items())[-_KEPT_MAX:])
-        await call.cluster.repeat("topic definitions", _set_definitions, former.of_applications)
-
-
-def _set_definitions(context: NodeContext, kept: Mapping[str, NewTopic]) -> None:
-    context.broker.topics.definitions = {
-        name: (each.partitions, each.replication_factor, each.config) for name, each in kept.items()
-    }
 
 
 def undeclared(existing: Definitions, declared: Sequence[NewTopic]) -> list[NewTopic]:

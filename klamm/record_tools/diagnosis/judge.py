@@ -67,7 +67,7 @@ def why_unequal(field: FieldSurvey) -> Diagnosis | None:
     if field.has_been_equal or not isinstance(wanted, str):
         return None
     symbols = enum_symbols(field.values)
-    # Unlike a name, a value that no record has is normal, and one letter often makes another word: `spent` and `sent`.
+    # Unlike a name, a value that no record has is normal, so a typo alone is not evident.
     likenesses = (is_same_word, Strength.EVIDENT), (is_typo, Strength.LIKELY), (has_other_letter, Strength.POSSIBLE)
     for is_similar, strength in likenesses:
         for symbol in symbols:

@@ -9,6 +9,8 @@ from klamm.system.typos import differ_in_one_letter, is_clear_typo, letters_of
 
 _LENGTH_MIN: Final = 4
 """Shorter names often differ in one letter on purpose, as `id` and `uid`."""
+_LONG_WORD: Final = 6
+"""A letter more or less often makes another word of a shorter one: `spent` and `sent`."""
 _NUMBER: Final = re.compile(r"^-\d+|\d+")
 
 
@@ -20,8 +22,9 @@ def is_typo(wanted: str, name: str) -> bool:
 
 
 def is_same_word(wanted: str, name: str) -> bool:
-    """Return whether a typo has only changed the style, or swapped two letters."""
-    return is_typo(wanted, name) and sorted(letters_of(wanted)) == sorted(letters_of(name))
+    """Return whether a typo can hardly be another word: it only restyles or swaps letters, or the word is long."""
+    letters = letters_of(wanted), letters_of(name)
+    return is_typo(wanted, name) and (sorted(letters[0]) == sorted(letters[1]) or max(map(len, letters)) >= _LONG_WORD)
 
 
 def has_other_letter(wanted: str, name: str) -> bool:
