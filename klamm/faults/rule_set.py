@@ -6,7 +6,7 @@ shared by all brokers.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from klamm.faults import rules
@@ -67,6 +67,8 @@ class RuleMatch(NamedTuple):
     items: list[Item]
     is_repaired: bool
     """Whether `request` was modified to restore a share session, and must replace what the client sent."""
+    behind: Mapping[Item, Rule] = {}
+    """The batches that follow a producer's first one, each with the rule that has refused that."""
 
 
 def decide(candidates: Iterable[Candidate], describe: Callable[[], str] = str) -> list[Candidate]:
@@ -118,6 +120,18 @@ class RuleSet:
             rule.seed_from(self._entropy)
 
     def match(self, connection_id: int, request: MatchedRequest, node_id: int = -1, follower_id: int = -1) -> RuleMatch:
+        match = self._match_rules(connection_id, request, node_id, follower_id)
+        if request.api_key != apis.PRODUCE or not self._first_batches.refused:
+            return match
+        message = request.decoded_request()
+        behind = message and self._first_batches.take_behind(connection_id, sequences_of(message, self._names))
+        if not behind:
+            return match
+        # A request gets only one kind of fault, and any other would let these batches through.
+        candidates = [each for each in match.candidates if each.rule.do in (rules.ERROR, rules.COUNT)]
+        return match._replace(candidates=candidates, request=message, whole=message, behind=behind)
+
+    def _match_rules(self, connection_id: int, request: MatchedRequest, node_id: int, follower_id: int) -> RuleMatch:
         key, version = request.api_key, request.version
         header = key, version, request.client_id, connection_id, node_id, follower_id
         matching = [rule for rule in self.rules if rule.do != rules.CORRUPT and rule.matches_header(*header)]
@@ -143,23 +157,19 @@ class RuleSet:
 
     def with_batches_behind(
         self, connection_id: int, request: MatchedRequest, match: RuleMatch, applied: list[Candidate]
-    ) -> tuple[RuleMatch, list[Candidate]]:
-        """Add to the result of `decide` the batches that follow a producer's refused first one. They are no hits."""
-        if request.api_key != apis.PRODUCE or not (applied or self._first_batches.refused):
-            return match, applied
-        if (message := request.decoded_request()) is None:
-            return match, applied
-        batches = sequences_of(message, self._names)
-        behind = self._first_batches.take_behind(connection_id, batches)
-        for rule, items in applied:
-            if rule.do == rules.ERROR and not rule.is_forwarded and info(rule.error).retriable:
-                for item in batches.keys() if items is None else batches.keys() & items:
-                    self._first_batches.note_refusal(connection_id, item, batches[item], rule)
-        if not behind or any(each.items is None for each in applied):
-            return match, applied
-        failed = {item for each in applied for item in each.items or ()}
-        added = [Candidate(rule, frozenset([item])) for item, rule in behind.items() if item not in failed]
-        return match._replace(request=message, whole=message), applied + added
+    ) -> list[Candidate]:
+        """Note the first batches that `decide` has refused, and add those behind earlier ones. These are no hits."""
+        for rule, items in applied if request.api_key == apis.PRODUCE else ():
+            is_retried = rule.do == rules.ERROR and not rule.is_forwarded and info(rule.error).retriable
+            if is_retried and (message := request.decoded_request()) is not None:
+                for item, batch in sequences_of(message, self._names).items():
+                    if items is None or item in items:
+                        self._first_batches.note_refusal(connection_id, item, batch, rule)
+        return applied + [
+            Candidate(rule, frozenset([item]))
+            for item, rule in match.behind.items()
+            if not any(each.items is None or item in each.items for each in applied)
+        ]
 
     def corrupting(self, connection_id: int, request: MatchedRequest, node_id: int) -> list[Rule]:
         """Return the rules with `do=corrupt` that match a request's header. `match` omits these rules."""

@@ -98,7 +98,7 @@ class Faults:
         match = self.rules.match(connection_id, exchange, node_id)
         changed = match.request if match.is_repaired else None
         applied = decide(match.candidates, partial(self.rules.describe, exchange, node_id, match))
-        match, applied = self.rules.with_batches_behind(connection_id, exchange, match, applied)
+        applied = self.rules.with_batches_behind(connection_id, exchange, match, applied)
         if applied:
             exchange.rule, exchange.fault = applied[0].rule, "; ".join(each.rule.name for each in applied)
             exchange.item_errors = self.rules.item_errors(connection_id, match, exchange.version, applied)

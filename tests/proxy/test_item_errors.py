@@ -63,7 +63,7 @@ def connect(request, cluster):
 
 
 def test_the_batches_behind_a_producers_refused_first_one_are_refused_too(connect, cluster):
-    client = connect("api=Produce,do=error,error=NOT_ENOUGH_REPLICAS,times=1")
+    client = connect("api=Produce,do=error,error=NOT_ENOUGH_REPLICAS,times=1", "api=Produce,do=delay,ms=1")
 
     def send(*rows):
         request = produce(*(("a", index) for index, _ in rows), acks=-1)

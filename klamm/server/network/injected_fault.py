@@ -288,7 +288,7 @@ class BrokerFaults:
                 self._note(misses, context, match.items)
         describe = partial(self._rules.describe, request, self.broker.node_id, match)
         applied = (yield from waited(self.decide(match.candidates, describe))) if match.candidates else []
-        match, applied = self._rules.with_batches_behind(context.connection_id, request, match, applied)
+        applied = self._rules.with_batches_behind(context.connection_id, request, match, applied)
         # The HTTP services have no connection, and get decoded responses.
         may_corrupt = connection is not None and self._rules.corrupting(connection.id, request, self.broker.node_id)
         if not applied and not match.is_repaired and not may_corrupt:
