@@ -64,12 +64,14 @@ async def start_observing(cluster: ControlledCluster) -> None:
     """Remember the metadata at startup, and start the request observers that controls rely on."""
     from klamm.control.rollback.baseline import remember_metadata
     from klamm.control.tracking.consumers import watch_consumers
+    from klamm.control.tracking.creations import watch_creations
     from klamm.control.tracking.failure_log import begin_report, keep_events
     from klamm.control.tracking.member_tracker import watch_members
 
     call = cluster.new_call(0)
     await cluster.repeat("members", watch_members)
     await watch_consumers(call)
+    await watch_creations(cluster)
     await begin_report(call)
     keep_events(call.cluster)
     await _keep_settlements(cluster)

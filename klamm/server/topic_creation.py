@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from klamm.kproto import errors
 from klamm.kproto.messages.create_topics import CreateTopicsRequest, CreateTopicsResponse
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 Creatable = CreateTopicsRequest.CreatableTopic
+Definition: TypeAlias = tuple[int, int, Mapping[str, str | None]]
+"""A topic's partition count, replication factor and settings."""
 
 _INTERNAL: Final = {
     "__consumer_offsets": ("offsets.topic.num.partitions", "offsets.topic.replication.factor"),
@@ -59,8 +61,8 @@ class TopicCreation:
 
         If such a topic is auto-created again, it gets its earlier partition count.
         """
-        self.definitions: Mapping[str, tuple[int, int, Mapping[str, str]]] = {}
-        """The partition count, replication factor and settings of each application's topic that a reset has deleted."""
+        self.definitions: Mapping[str, Definition] = {}
+        """The topics that clients had created before a cluster reset. They are auto-created like that again."""
         self.auto_create = config.bool("auto.create.topics.enable")
         metadata.add_publisher(self._publish)
 
@@ -139,8 +141,9 @@ class TopicCreation:
             count = self._config.int("offsets.topic.replication.factor")
             return schemas_topic(count if count <= len(self._metadata.image.cluster.brokers) else self._own(_REPLICAS))
         if name not in INTERNAL_TOPICS:
-            usual = self.known_counts.get(name) or self._own("num.partitions"), self._own(_REPLICAS), dict[str, str]()
+            usual: Definition = self._own("num.partitions"), self._own(_REPLICAS), {}
             count, factor, config = self.definitions.get(name, usual)
+            count = self.known_counts.get(name) or count
             rows = [Creatable.CreatableTopicConfig(name=key, value=value) for key, value in config.items()]
             return Creatable(name=name, num_partitions=count, replication_factor=factor, assignments=[], configs=rows)
         partitions, replicas = _INTERNAL[name]

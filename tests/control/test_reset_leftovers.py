@@ -7,6 +7,7 @@ import sys
 import threading
 
 import pytest
+from confluent_kafka.admin import AdminClient, NewTopic
 
 from compat.harness.waiting import wait_until
 from klamm.client import topics
@@ -54,22 +55,25 @@ def test_an_applications_topic_returns_as_it_was_but_not_a_tests():
             for name in names:
                 client.run(find_topic(name, is_creating=True))
 
-    with Cluster() as cluster:
-        with cluster._client() as client:
-            client.run(topics.create_topic("app", partitions=3, config=COMPACT.items()))
+    with Cluster(brokers=2, controllers=1) as cluster:
+        admin = AdminClient(cluster.client_config)
+        admin.create_topics([NewTopic("app", 3, 1, config=COMPACT)])["app"].result(30)
+        del admin
+        cluster.add_partitions("app", 4)
         cluster.create_topic("test", 2, config=COMPACT)
         ask_for("automatic")
         cluster.add_partitions("automatic", 2)
         for _ in range(2):
-            cluster.reset()
             cluster.node(1, "restart")
+            cluster.node(2, "restart")
+            cluster.reset()
             assert not cluster.topics()
             ask_for("app", "test", "automatic")
-            found = [definition(cluster, name) for name in ("app", "test", "automatic")]
-            assert found == [(3, 1, COMPACT), (1, 1, {}), (1, 1, {})]
+            found = [definition(cluster, name)[::2] for name in ("app", "test", "automatic")]
+            assert found == [(3, COMPACT), (1, {}), (1, {})]
         cluster.reset()
         ask_for("app")
-        cluster.create_topic("app", 3)
+        cluster.create_topic("app", 3, replication_factor=1)
         assert definition(cluster, "app") == (3, 1, {})
 
 

@@ -25,7 +25,7 @@ from klamm.control.rollback import sequences
 from klamm.control.rollback.baseline import Baseline, restore_metadata
 from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.deletion_report import report_deletion
-from klamm.control.rollback.former_topics import definitions_in, keep_definitions, note_deletion, undeclared
+from klamm.control.rollback.former_topics import definitions_in, note_deletion, undeclared
 from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.node_memory import clear_node_memory
 from klamm.control.rollback.open_transactions import GRACE_MS, abort_transactions, drain_transactions
@@ -36,6 +36,7 @@ from klamm.control.rollback.transaction_fence import fenced_transactions
 from klamm.control.seed import NewTopic, Seed
 from klamm.control.topic_data.seeding import create_seed
 from klamm.control.topic_data.topics import DeletedTopics
+from klamm.control.tracking.creations import keep_definitions
 from klamm.control.tracking.member_tracker import SILENCE_MS, MemberKey, tracker_of
 from klamm.kproto import apis, errors
 from klamm.kproto.errors import KafkaError
@@ -67,7 +68,7 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None, keep_to
         aborted = await abort_transactions(call)
         await reserve_schema_ids(call)
         existing = await call.retry(lambda: call.run_on_any_broker(_definitions))
-        await keep_definitions(call, existing)
+        await keep_definitions(call)
         wanted = await topics_to_create(call, seed, existing, keeps_topics=keep_topics)
         replacing = _replace_state(call, seed._replace(topics=wanted), keep or ())
         deleted_topics, deleted_groups = await call.uninterrupted(replacing)

@@ -24,11 +24,12 @@ from klamm.control.node_context import NodeContext
 from klamm.control.rollback import restore_fixups, sequences
 from klamm.control.rollback.client_connections import ClientConnections
 from klamm.control.rollback.deletion_report import report_deletion
-from klamm.control.rollback.former_topics import definitions_in, keep_definitions, note_deletion
+from klamm.control.rollback.former_topics import definitions_in, note_deletion
 from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.open_transactions import GRACE_MS, abort_transactions, drain_transactions
 from klamm.control.rollback.schema_ids import reserve_schema_ids
 from klamm.control.rollback.transaction_fence import fenced_transactions
+from klamm.control.tracking.creations import keep_definitions
 from klamm.control.tracking.group_events import SavedEvents
 from klamm.control.tracking.settlement_logs import forget_settlements
 from klamm.kproto import errors
@@ -161,7 +162,7 @@ async def restore(call: ControlCall, *, id: int) -> results.Restored:
                 deleted = {
                     key: each for key, each in definitions_in(_latest_image(nodes)).items() if key not in restored
                 }
-                await keep_definitions(call, deleted)
+                await keep_definitions(call)
                 await note_deletion(call, deleted, [each.name for each in restored.values()])
                 known = await call.uninterrupted(replace_nodes())
         rejoined = await members.await_aware(call)

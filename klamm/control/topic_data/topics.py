@@ -40,8 +40,6 @@ class CreatedTopics:
 
     def __init__(self) -> None:
         self.names: set[str] = set()
-        self.by_controls: set[str] = set()
-        """Like `names`, but each stays until a reset or restore has deleted its topic."""
 
     async def forget(self, call: ControlCall) -> None:
         self.names.clear()
@@ -129,7 +127,6 @@ async def create(call: ControlCall, new: NewTopic) -> None:
     await call.retry(attempt)
     call.cluster.singleton(DeletedTopics).names.discard(new.name)
     call.cluster.singleton(CreatedTopics).names.add(new.name)
-    call.cluster.singleton(CreatedTopics).by_controls.add(new.name)
     call.cluster.on_reset["created topics"] = call.cluster.singleton(CreatedTopics).forget
 
 
