@@ -114,7 +114,7 @@ def run(given: argparse.Namespace) -> int:
     from klamm.explore import html, progress, text
     from klamm.explore.command_search import explore
     from klamm.explore.policy import NOTHING_TESTED, Policy, read_accepted, read_fail_on
-    from klamm.explore.summary import has_failed, summarize, why_untested
+    from klamm.explore.summary import has_failed, summarize, way_out, why_untested
     from klamm.system.processes import interrupt_once_on_stop
     from klamm.testing import ClusterError, KlammWarning
 
@@ -152,7 +152,7 @@ def run(given: argparse.Namespace) -> int:
     if has_failed(summary):
         return 1
     if (reason := why_untested(search)) and NOTHING_TESTED not in accepted:
-        return report(f"{reason}, so nothing was tested. To pass anyway, --accept the line 'untested everything'", 2)
+        return report(f"{reason}, so nothing was tested. To pass anyway, --accept the line '{way_out(reason)}'", 2)
     return 0
 
 

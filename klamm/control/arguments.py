@@ -204,6 +204,7 @@ def _decoding(name: str, value: object) -> bool | str:
 
 CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
     "str": _string,
+    "Output": lambda name, value: value if value == "" else _string(name, value),
     "int": whole_number,
     "bool": _boolean,
     "Duration": _duration,

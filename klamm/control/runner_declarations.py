@@ -4,7 +4,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from klamm.control.declarations import Declaration
 
@@ -12,6 +12,9 @@ if TYPE_CHECKING:
     from klamm.control import results
     from klamm.control.declarations import Duration
     from klamm.control.scopes import Outcome, ScopeKind
+
+Output: TypeAlias = str
+"""What a command has printed. Unlike other strings, it may be empty."""
 
 
 def begin_scope(
@@ -38,8 +41,8 @@ def judge_shutdown(
     *,
     status: int | None = None,
     stop_status: int | None = None,
-    before: str | None = None,
-    after: str | None = None,
+    before: Output | None = None,
+    after: Output | None = None,
     left_group: str | None = None,
     option: str = "stop_status",
     timeout: Duration | None = None,

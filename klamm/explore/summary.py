@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, NotRequired, TypedDict, cast
+from typing import TYPE_CHECKING, Final, NotRequired, TypedDict, cast
 
 from klamm.explore.gaps import Gap
 from klamm.explore.outputs import ROWS
@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from klamm.explore.phrases import RecordJson
     from klamm.explore.search import Search
     from klamm.observations.facts import Observation
+
+_NO_OUTPUT: Final = "klamm has no output to compare"
 
 
 class StepJson(TypedDict):
@@ -201,7 +203,12 @@ def why_untested(search: Search) -> str:
     if verdicts.isdisjoint((*FINDINGS, Verdict.PASSED)):
         return "no run has a verdict"
     has_output = baseline.expectation.topics or baseline.options.check is not None
-    return "" if has_output or search.policy.accepts(UNTESTED, "output") else "klamm has no output to compare"
+    return "" if has_output or search.policy.accepts(UNTESTED, "output") else _NO_OUTPUT
+
+
+def way_out(why: str) -> str:
+    """Return the line that accepts a result of `why_untested`."""
+    return "untested output" if why == _NO_OUTPUT else "untested everything"
 
 
 def has_failed(summary: Summary) -> bool:

@@ -31,3 +31,7 @@ def test_later_output_hides_nothing(control, facts, has_failed, reason):
     verdict = control("judge_shutdown", **facts)
     assert verdict["has_failed"] == has_failed
     assert reason in verdict["reason"]
+
+
+def test_a_quiet_shutdown(control):
+    assert control("judge_shutdown", status=0, before="", after="") == {"has_failed": False, "reason": ""}

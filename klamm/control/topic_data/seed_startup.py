@@ -208,6 +208,8 @@ async def _adopt_records(call: ControlCall, name: str, rows: Rows) -> None:
     ranges = await call.retry(partial(call.run_on_any_broker, _ranges, name))
     match = await call.retry(partial(call.run_on_any_broker, match_records, name, rows, ranges))
     found = (await call.retry(partial(call.run_on_any_broker, _existing, [name]))).get(name)
+    if not match.is_complete:
+        log.warning("topic %s lacks a part of the seed, which another broker has begun to write: start again", name)
     digest, hashes = (digest_of(rows.items), match.hashes) if match.is_complete else (UNFINISHED, ())
     await call.cluster.singleton(SeedNotes).note_records(call, name, digest, found.topic_id if found else "", hashes)
 

@@ -159,6 +159,7 @@ class Explorer:
             self._results.append("No test was explored: only tests that use klamm's fixtures and pass can be.")
         if self._fails_as_untested:
             self._results.append("The exploration has failed: no test's output was judged, so nothing was tested.")
+            self._results.append("To pass anyway, --klamm-accept the line 'untested everything'.")
         if self._results:
             terminalreporter.section("klamm explore")
             terminalreporter.write_line("\n".join(self._results))

@@ -21,7 +21,7 @@ from tests.sim.machines.loop import SimClock
 
 
 class SimNode:
-    """A `klamm.control.controlled_nodes.ControlledNode`. `on_serving` is called after each start that no control has made."""
+    """A `ControlledNode`. `on_serving` is called after each start that no control has made."""
 
     def __init__(self, machine: Machine, on_serving: Callable[[SimNode], None]) -> None:
         self.serving = SimpleNamespace(
