@@ -58,7 +58,7 @@ class Billing:
     def __init__(self, config):
         settings = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
         self.consumer = Consumer(config | settings)
-        self.consumer.subscribe(["orders"])
+        self.consumer.assign([TopicPartition("orders", 0)])  # a member would be expelled, and might fetch again
         self.producer, self.stopped = Producer(config), threading.Event()
 
     def run(self):
@@ -71,6 +71,7 @@ class Billing:
 
 
 def test_an_object(klamm_cluster):
+    klamm_cluster.create_topic("invoices")
     klamm_cluster.produce("orders", values=ORDERS)
     billing = Billing(klamm_cluster.client_config)
     with klamm_cluster.run(billing.run, stop=billing.stopped.set):
