@@ -3,7 +3,7 @@
 A replica whose log is missing is reported to the controller as lost, so that it cannot become leader until it has
 refetched the records. If no other replica is known to have all records, the partition stays offline until the log is
 restored, or until the user accepts the loss by creating a marker file. The broker then reports the replica as
-abandoned, which lets an out-of-sync replica lead.
+abandoned, which lets an out-of-sync replica lead. It also does so if the other brokers show that they have all records.
 """
 
 from __future__ import annotations
@@ -33,6 +33,8 @@ log = logging.getLogger(__name__)
 
 _APPLYING_MS: Final = 10.0
 _RETRY_MS: Final = 500.0
+_OTHERS_START_MS: Final = 10_000.0
+"""How long to wait for the other brokers to start, when only they can show that no record is missing."""
 _NAMES_MAX: Final = 5
 
 
@@ -40,6 +42,11 @@ class _Replica(NamedTuple):
     key: TopicPartition
     topic_id: bytes
     partition: PartitionRegistration
+
+    @property
+    def id_key(self) -> tuple[bytes, int]:
+        _, index = self.key
+        return self.topic_id, index
 
 
 class LostData:
@@ -57,6 +64,10 @@ class LostData:
         self._markers = [path for path in paths if self._log_dirs.disk.exists(path)]
         self._had_records: set[TopicPartition] = set()
         """The replicas whose log is missing now, but is known to have existed."""
+        self._end_offsets: dict[TopicPartition, int] = {}
+        """Where these logs ended, if a clean shutdown has recorded that."""
+        self._replaceable: set[TopicPartition] = set()
+        """The missing replicas whose records all other replicas have."""
 
     def accept_if_new(self) -> None:
         """Accept the data loss automatically if this node has no data at all.
@@ -85,6 +96,9 @@ class LostData:
         present = scan.present
         missing = [r for r in replicas if r.key not in present and not self._is_moved(r, scan)]
         self._had_records = {r.key for r in missing if self._had_log(r, scan)}
+        if not self._is_any_directory_gone():  # otherwise the offsets may be those of an unfinished move
+            ends = {key: scan.closed_end_offset(key) for key in self._had_records}
+            self._end_offsets = {key: end for key, end in ends.items() if end is not None}
         self._log_dirs.keep_log_starts(scan, self._had_records)
         if not self._markers:
             self._check_case(scan)
@@ -98,12 +112,19 @@ class LostData:
         """
         replicated = [replica for replica in self._missing() if len(replica.partition.replicas) > 1]
         keys = {replica.key for replica in replicated if not self._is_lost(replica, self._node_id)}
-        abandoned = {replica.key for replica in replicated if not self._is_awaited(replica)}
+        await self._send(lifecycle, keys, {replica.key for replica in replicated if not self._is_awaited(replica)})
+        if keys:
+            await self._find_replaceable(lifecycle)
+            await self._send(lifecycle, keys, set(self._replaceable))
+            # Refuse only the startup that reported the loss. Later, the other partitions and the quorum need this node.
+            self._check_last_copies([replica for replica in self._missing() if replica.key in keys])
+
+    async def _send(
+        self, lifecycle: BrokerLifecycle, keys: set[TopicPartition], abandoned: set[TopicPartition]
+    ) -> None:
+        """Report the replicas in `abandoned` as abandoned, and the other ones in `keys` as lost."""
         while unreported := self._unreported(keys, abandoned)[:ASSIGNMENTS_PER_REQUEST_MAX]:
-            lost = {}
-            for replica in unreported:
-                _, index = replica.key
-                lost[replica.topic_id, index] = ABANDONED_DIR if replica.key in abandoned else LOST_DIR
+            lost = {replica.id_key: ABANDONED_DIR if replica.key in abandoned else LOST_DIR for replica in unreported}
             try:
                 await send_assignments(self._broker.controller, self._node_id, lifecycle.broker_epoch, lost)
                 abandoned.difference_update(replica.key for replica in unreported)
@@ -114,8 +135,29 @@ class LostData:
                 log.warning("cannot report %d missing replicas to the controller, retrying: %s", len(lost), error)
                 await lifecycle.pause(_RETRY_MS)
                 await lifecycle.register_if_replaced(error)
-        # Refuse only the startup that reported the loss. Later, the other partitions and the quorum may need this node.
-        self._check_last_copies([replica for replica in self._missing() if replica.key in keys] if keys else [])
+
+    async def _find_replaceable(self, lifecycle: BrokerLifecycle) -> None:
+        """Ask the other brokers whether they have all records of the missing replicas that the partitions wait for.
+
+        When a whole cluster stops, its brokers leave the ISRs one by one, so the metadata vouches only for the last.
+        All other replicas must be complete, because the controller may choose any of them.
+        """
+        from klamm.server.replication.committed_offsets import has_committed
+
+        clock, ends = self._broker.clock, self._end_offsets
+        deadline_ms = clock.monotonic_ms() + _OTHERS_START_MS
+        while clock.monotonic_ms() < deadline_ms:
+            awaited = [r for r in self._missing() if r.key in ends and self._is_awaited(r) and self._is_last(r)]
+            asked = [(replica, others) for replica in awaited if (others := self._others_with_log(replica))]
+            answers = {}
+            for other in sorted({other for _, others in asked for other in others}):
+                offsets = {replica.id_key: ends[replica.key] for replica, others in asked if other in others}
+                answers[other] = await has_committed(self._broker, other, offsets)
+            verdicts = {r.key: {answers[other].get(r.id_key) for other in others} for r, others in asked}
+            self._replaceable.update(key for key, verdict in verdicts.items() if verdict == {True})
+            if not any(None in verdict and False not in verdict for verdict in verdicts.values()):
+                return
+            await lifecycle.pause(_RETRY_MS)
 
     def settle(self) -> None:
         """Create empty logs for the missing replicas whose records no other broker has either.
@@ -204,8 +246,8 @@ class LostData:
         return replica.partition.directory(broker_id) == LOST_DIR
 
     def _is_awaited(self, replica: _Replica) -> bool:
-        """Return whether a missing replica has had a log that the user may still restore."""
-        return replica.key in self._had_records and not self._markers
+        """Return whether a missing replica has had a log that is needed, and that the user may still restore."""
+        return replica.key in self._had_records and replica.key not in self._replaceable and not self._markers
 
     def _unreported(self, lost: set[TopicPartition], abandoned: set[TopicPartition]) -> list[_Replica]:
         """Return the missing replicas in `abandoned`, and those in `lost` that the metadata does not mark as lost."""
@@ -223,6 +265,10 @@ class LostData:
         complete = (*partition.isr, *partition.elr, *partition.last_known_elr)
         is_complete = self._node_id in complete or len(partition.replicas) == 1
         return is_complete and self._are_others_lost(replica, [each for each in partition.replicas if each in complete])
+
+    def _others_with_log(self, replica: _Replica) -> list[int]:
+        others = (other for other in replica.partition.replicas if other != self._node_id)
+        return [other for other in others if not self._is_lost(replica, other)]
 
     def _are_others_lost(self, replica: _Replica, broker_ids: Sequence[int]) -> bool:
         return all(other == self._node_id or self._is_lost(replica, other) for other in broker_ids)

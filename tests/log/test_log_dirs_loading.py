@@ -95,7 +95,7 @@ def test_strays(harness: Any) -> None:
         return b"d" * 16 if known.get(topic) == topic_id else None
 
     dirs = harness.started("/data", assigned_directory=assigned_directory)
-    assert sorted(asked) == [("again", 0, ID), ("gone", 0, ID), ("t", 0, ID)]
+    assert set(asked) == {("again", 0, ID), ("gone", 0, ID), ("t", 0, ID)}
     assert sorted(dirs.logs) == [("t", 0)]
     found = [parse_name(name) for name in names(harness, "/data")]
     assert found == [("again", 0, "-stray"), ("gone", 0, "-stray"), ("t", 0, "")]

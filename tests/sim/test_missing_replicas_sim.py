@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
-from klamm.kproto.records import Record, build_batch
+from klamm.kproto.records import Record, batches, build_batch
 from klamm.log.disk import checkpoint
+from klamm.metadata.controller import leadership
 from klamm.runtime.entropy import SeededEntropy
 from klamm.server.formatting import format_directories
 from tests.sim import nodes
@@ -43,9 +44,7 @@ class ThreeNodes:
                 self.start()
                 await sim_admin.create_topic(Client(self.cluster, self.history, "c"), "t", 1, 3, {})
                 await until(lambda: self.ends() == [0, 0, 0])
-                (leader,) = (each for machine in self.all for each in machine.node.broker.replicas)
-                now_ms = self.cluster.time_ms
-                leader.append(memoryview(bytearray(build_batch([Record(0, now_ms, b"k", b"v")]))), now_ms)
+                self.append(*(machine for machine in self.all if list(machine.node.broker.replicas)))
                 await until(lambda: self.ends() == [1, 1, 1])
                 await scenario()
 
@@ -58,6 +57,19 @@ class ThreeNodes:
     def start(self) -> None:
         for machine in self.all:
             machine.start()
+
+    def append(self, machine: Machine) -> None:
+        (leader,) = machine.node.broker.replicas
+        now_ms = self.cluster.time_ms
+        leader.append(memoryview(bytearray(build_batch([Record(0, now_ms, b"k", b"v")]))), now_ms)
+
+    async def write_alone(self) -> tuple[Machine, list[Machine]]:
+        """Stop the followers, and write a second record. Return the leader and the followers."""
+        (last,) = (machine for machine in self.all if list(machine.node.broker.replicas))
+        behind = [machine for machine in self.all if machine is not last]
+        await end(behind, is_clean=True)
+        self.append(last)
+        return last, behind
 
     def last_leader(self) -> Machine:
         """Return the machine for which the leaderless t-0 waits."""
@@ -109,7 +121,8 @@ def test_one_replica_keeps_the_records(lost: tuple[int, ...], is_clean: bool, le
         await end(three.all, is_clean=is_clean)
         for index in lost:
             three.all[index].disk.remove_tree(PARTITION)
-        for machine in await three.start_twice():  # the metadata cannot show that the others have all records
+        for machine in await three.start_twice():
+            assert not is_clean  # only after a crash is it unknown where the missing log ended
             await end([machine], is_clean=True)
             machine.disk.write_atomic(f"{DATA}/klamm.accept-loss", b"")
             machine.start()
@@ -157,12 +170,8 @@ def test_an_out_of_sync_replica_does_not_erase_a_restored_one(others: str, level
     three = ThreeNodes(levels, **{"min.insync.replicas": "1"})
 
     async def scenario() -> None:
-        (last,) = (machine for machine in three.all if list(machine.node.broker.replicas))
-        behind = [machine for machine in three.all if machine is not last]
-        await end(behind, is_clean=True)
+        last, behind = await three.write_alone()
         (leader,) = last.node.broker.replicas
-        now_ms = three.cluster.time_ms
-        leader.append(memoryview(bytearray(build_batch([Record(0, now_ms, b"k", b"v")]))), now_ms)
         leader.log.increment_log_start_offset(1)
         await end([last], is_clean=True)
         for machine in [last] if others == "are behind" else three.all:
@@ -180,6 +189,102 @@ def test_an_out_of_sync_replica_does_not_erase_a_restored_one(others: str, level
             await asyncio.sleep(5)
         assert await three.settled() == [2, 2, 2]
         assert last.node.log_dirs.get("t", 0).log_start_offset == 1
+
+    three.run(scenario)
+
+
+@pytest.mark.posix("its paths have no drive letter")
+def test_a_kafka_controller_does_not_elect_an_abandoned_replica(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(leadership, "ABANDONED_DIR", None)  # Kafka's controller stores this id like any other
+    three = ThreeNodes(NO_ELR, **{"min.insync.replicas": "1"})
+
+    async def scenario() -> None:
+        last, behind = await three.write_alone()
+        await end([last], is_clean=True)
+        last.disk.remove_tree(PARTITION)
+        await three.start_twice()
+        await end([last], is_clean=True)
+        last.disk.write_atomic(f"{DATA}/klamm.accept-loss", b"")
+        last.start()
+        await asyncio.sleep(8)
+        assert [machine.node.log_dirs.get("t", 0).log_end_offset for machine in behind] == [1, 1]
+
+    three.run(scenario)
+
+
+def _kept_offsets(machine: Machine) -> list[int]:
+    """Return the offsets of the batches in the machine's stray directories."""
+    disk = machine.disk
+    strays = [f"{DATA}/{name}" for name in disk.list_directory(DATA) if name.endswith("-stray")]
+    files = [disk.read(f"{stray}/{name}") for stray in strays for name in sorted(disk.list_directory(stray))]
+    return [batch.base_offset for file in files for batch in batches(file)]
+
+
+@pytest.mark.posix("its paths have no drive letter")
+@pytest.mark.parametrize(
+    ("restored", "is_clean", "others_end"),
+    [(DATA, True, 0), (DATA, True, 1), (DATA, False, 1), (PARTITION, True, 1), (PARTITION, False, 0)],
+)
+def test_records_that_are_restored_too_late_are_set_aside(restored: str, is_clean: bool, others_end: int) -> None:
+    """A node without any data counts as a new machine, so the cluster goes on without its records."""
+    three = ThreeNodes(**{"min.insync.replicas": "1"})
+
+    async def scenario() -> None:
+        last, behind = await three.write_alone()
+        await end([last], is_clean=is_clean)
+        last.disk.rename(DATA, "/away")
+        last.disk.votes.clear()
+        for machine in () if others_end else behind:
+            machine.disk.remove_tree(PARTITION)
+            for name in (checkpoint.HIGH_WATERMARK, checkpoint.RECOVERY_POINT):
+                machine.disk.remove(f"{DATA}/{name}")
+        three.start()
+        assert await three.settled() == [others_end] * 3
+        await end([last], is_clean=True)
+        last.disk.remove_tree(restored)
+        last.disk.rename(restored.replace(DATA, "/away"), restored)
+        last.disk.votes.clear()
+        for _ in range(2):  # no later startup takes the kept records for the replica
+            last.start()
+            assert await three.settled() == [others_end] * 3
+            assert _kept_offsets(last) == [0, 1][others_end:]
+            await end([last], is_clean=True)
+
+    three.run(scenario)
+
+
+@pytest.mark.posix("its paths have no drive letter")
+def test_an_ordinary_failover_sets_nothing_aside() -> None:
+    three = ThreeNodes()
+
+    async def scenario() -> None:
+        await asyncio.sleep(6)  # for a checkpoint of the high watermark
+        (first,) = (machine for machine in three.all if list(machine.node.broker.replicas))
+        three.append(first)
+        first.kill()
+        await until(lambda: any(list(machine.node.broker.replicas) for machine in three.all if machine is not first))
+        first.start()
+        assert await three.settled() == [1, 1, 1]
+        assert not _kept_offsets(first)
+
+    three.run(scenario)
+
+
+@pytest.mark.posix("its paths have no drive letter")
+@pytest.mark.parametrize("starts_without_it", [True, False])
+def test_a_partition_is_moved_out_of_a_removed_log_directory(starts_without_it: bool) -> None:
+    three = ThreeNodes(**{"log.dirs": f"{MORE_DATA},{DATA}", "metadata.log.dir": DATA, "min.insync.replicas": "1"})
+
+    async def scenario() -> None:
+        last, _ = await three.write_alone()
+        await end([last], is_clean=True)
+        last.configure({"log.dirs": DATA})
+        if starts_without_it:
+            assert await three.start_twice() == [last]
+            await end([last], is_clean=True)
+        last.disk.rename(f"{MORE_DATA}/t-0", PARTITION)
+        three.start()
+        assert await three.settled() == [2, 2, 2]
 
     three.run(scenario)
 

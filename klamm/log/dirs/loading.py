@@ -153,6 +153,9 @@ class LogLoader:
         if (committed := plan.high_watermarks.get(key, 0)) > log.log_end_offset:
             message = "%s ends at offset %d, below its high watermark %d, as after a power failure or a deleted file"
             _logger.warning(message, path, log.log_end_offset, committed)
+        is_changed = plan.is_clean and log.log_end_offset != plan.recovery_points.get(key)
+        if is_changed or key not in plan.high_watermarks:  # the checkpoints describe another log, or none
+            log.note_restored()
         (self.futures if parsed.suffix else self.logs).append(log)
 
     def _report(self) -> None:

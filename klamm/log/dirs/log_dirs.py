@@ -338,9 +338,7 @@ class LogDirs(Directories):
         """Serve one of a partition's loaded logs, and make the others strays."""
         chosen = copies[0]
         key = chosen.topic, chosen.partition
-        assigned_id = None
-        if len(copies) > 1 or self.has_offline:
-            assigned_id = loading.assigned_directory_of(chosen)
+        assigned_id = loading.assigned_directory_of(chosen)
         if self._is_in_doubt(copies, assigned_id):
             self.in_doubt.add(key)
             for log in copies:
@@ -353,6 +351,8 @@ class LogDirs(Directories):
         for log in copies:
             if log is not chosen:
                 self._set_aside(log)
+        if assigned_id not in (None, UNASSIGNED_DIR, MIGRATING_DIR, self.directory_ids.get(chosen.log_dir.path)):
+            chosen.note_restored()  # the cluster may have gone on without this directory
         self.add(chosen)
 
     def _is_in_doubt(self, copies: list[PartitionLog], assigned_id: bytes | None) -> bool:

@@ -252,6 +252,12 @@ class DirectoryScan:
                 return True
         return False
 
+    def closed_end_offset(self, key: TopicPartition) -> int | None:
+        """Return the offset at which a partition's log ended at the last shutdown, or None if that was not clean."""
+        if self._has_offline or not all(plan.is_clean for plan in self.plans):
+            return None
+        return max((plan.recovery_points[key] for plan in self.plans if key in plan.recovery_points), default=None)
+
     def prepare(self, delete_delay_ms: int) -> list[DirectoryPlan]:
         """Prepare the directories for loading, and return a plan of what to load from each. Raises LogDirError.
 

@@ -122,6 +122,7 @@ class PartitionLog:
         "pending_writes",
         "producers",
         "reader",
+        "restored_end_offset",
         "segments",
         "synced_start_offset",
         "topic",
@@ -168,6 +169,8 @@ class PartitionLog:
         """The highest log start offset that is known to survive a crash. See `sync_log_start`."""
         self.log_end_offset = self.next_offset = log_end_offset
         self.high_watermark = self.last_stable_offset = log_start_offset
+        self.restored_end_offset = 0
+        """The end offset at startup if the log was restored (see `note_restored`), and otherwise 0."""
         self.gap_offset = gap_offset
         """The first offset that recovery found missing between two unsynced segments. See `take_gap`."""
         self.active_segment = segments.last
@@ -965,6 +968,10 @@ class PartitionLog:
 
     # -- truncation: first in memory, then the files on the flusher (`truncation.py`) --
 
+    def note_restored(self) -> None:
+        """Note that all records may be committed, because the checkpointed high watermark is not this log's."""
+        self.restored_end_offset = self.log_end_offset
+
     def take_gap(self) -> int | None:
         """Return the first offset of a gap that recovery has found, or None. Later calls return None.
 
@@ -974,12 +981,12 @@ class PartitionLog:
         offset, self.gap_offset = self.gap_offset, None
         return offset
 
-    def truncate_to(self, offset: int, *, wait: bool = True) -> bool:
+    def truncate_to(self, offset: int, *, wait: bool = True, keep: Callable[[], None] | None = None) -> bool:
         """Remove all records from `offset` on, as a follower does when its log diverges from the leader's.
 
         Return whether any records were removed. The caller must ensure that no write is pending. If `wait` is False,
-        this method returns before the files are truncated, and later appends wait for the truncation instead. Raises
-        KafkaError: KAFKA_STORAGE_ERROR.
+        this method returns before the files are truncated, and later appends wait for the truncation instead. `keep`
+        is a job to run before any file changes. Raises KafkaError: KAFKA_STORAGE_ERROR.
         """
         self._check_no_pending_writes()
         if offset >= self.log_end_offset:
@@ -987,7 +994,7 @@ class PartitionLog:
             self.epochs.truncate_from_end(self.log_end_offset)
             return False
         if offset <= self.segments[0].base_offset:
-            self.truncate_fully(offset, wait=wait)
+            self.truncate_fully(offset, wait=wait, keep=keep)
             return True
         if self.log_dir.failure is not None:
             raise self.log_dir.storage_error()
@@ -1013,19 +1020,19 @@ class PartitionLog:
         # If the truncation removes a batch with the log start offset in its middle, the log starts at its new end, as
         # in Kafka.
         cut = self._shorten(removed, last, end_offset, min(self.log_start_offset, end_offset))
-        cut.position, cut.aborted = position, aborted
+        cut.position, cut.aborted, cut.keep_records = position, aborted, keep
         cut.is_lent = position is not None and last.is_lent_beyond(position)
         self.truncation.add(cut, wait=wait)
         return True
 
-    def truncate_fully(self, offset: int, *, wait: bool = True) -> None:
+    def truncate_fully(self, offset: int, *, wait: bool = True, keep: Callable[[], None] | None = None) -> None:
         """Remove all records and restart the log at `offset`, which may be beyond the old log end.
 
-        `wait` works as in `truncate_to`.
+        `wait` and `keep` work as in `truncate_to`.
         """
-        self._restart(offset, offset, wait=wait)
+        self._restart(offset, offset, wait=wait, keep=keep)
 
-    def _restart(self, base_offset: int, offset: int, *, wait: bool) -> None:
+    def _restart(self, base_offset: int, offset: int, *, wait: bool, keep: Callable[[], None] | None = None) -> None:
         """Replace all segments by an empty one at `base_offset`, and let the log start and end at `offset`."""
         self._check_no_pending_writes()
         if self.log_dir.failure is not None:
@@ -1041,7 +1048,7 @@ class PartitionLog:
         cut = self._shorten(removed, last, offset, offset)
         if base_offset < offset:
             cut.checkpoints.append(checkpoint.LOG_START_OFFSET)  # the segment's name no longer shows the start
-        cut.preallocated_bytes = self.config.preallocated_bytes
+        cut.preallocated_bytes, cut.keep_records = self.config.preallocated_bytes, keep
         self.truncation.add(cut, wait=wait)
 
     def _check_no_pending_writes(self) -> None:
@@ -1060,6 +1067,7 @@ class PartitionLog:
         self.log_start_offset = start_offset
         self.synced_start_offset = min(self.synced_start_offset, start_offset)
         self.high_watermark = max(start_offset, min(self.high_watermark, end_offset))
+        self.restored_end_offset = min(self.restored_end_offset, end_offset)
         self.epochs.truncate_from_end(end_offset)
         self.flushing.truncated(end_offset)
         self._snapshot_offset = -1  # the newest snapshots are removed

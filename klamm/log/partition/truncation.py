@@ -89,6 +89,8 @@ class FileCut:
         """Whether the producers' state must be read from the log."""
         self.producers: ProducerState | None = None
         """The producer state that the job has read from the log."""
+        self.keep_records: Callable[[], None] | None = None
+        """The job that copies the records first, if they must not be lost (`dirs/kept_records.py`)."""
         self.deleted: list[str] = []
         """The files to delete later."""
 
@@ -101,6 +103,8 @@ class FileCut:
 
     def __call__(self) -> None:
         disk, directory = self._disk, self._directory
+        if self.keep_records is not None:
+            self.keep_records()
         if not self.deleted:  # otherwise this is a retry, and a new segment may have the name of a removed one
             self.deleted = rename_all(disk, [pair for each in self._removed for pair in each.renames_to_deleted()])
         snapshots = ProducerSnapshots(disk, directory, disk.list_directory(directory), self._forget_before_ms)

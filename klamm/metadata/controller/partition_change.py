@@ -123,7 +123,7 @@ def change_partition(
 
 def _are_all_lost(partition: PartitionRegistration, target: PartitionTarget, isr: tuple[int, ...]) -> bool:
     """Return whether none of these replicas can lead yet: a refetched one reports its directory once it is in sync."""
-    directories = dict(zip(partition.replicas, partition.directories, strict=True))
+    directories = {broker: partition.directory(broker) for broker in partition.replicas}
     directories.update(target.directories)
     return all(directories[broker] == LOST_DIR for broker in isr)
 

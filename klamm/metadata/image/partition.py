@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from klamm.kproto.formats.metadata_records import PartitionChangeRecord, PartitionRecord
-from klamm.kproto.uuids import MIGRATING_DIR
+from klamm.kproto.uuids import LOST_DIR, MIGRATING_DIR
 from klamm.tuples import NamedTuple
 
 NO_LEADER = -1
@@ -20,7 +20,7 @@ RECOVERING = 1
 ABANDONED_DIR = b"klamm.abandoned."
 """The directory that a broker reports for a lost replica whose records will not come back.
 
-klamm's controller stores LOST_DIR instead. Kafka's takes it for an offline directory.
+klamm's controller stores LOST_DIR instead. Kafka's stores it unchanged, and takes it for an offline directory.
 """
 
 
@@ -45,7 +45,8 @@ class PartitionRegistration(NamedTuple):
 
     def directory(self, broker_id: int) -> bytes:
         """Return the directory id of a broker's replica. Raises ValueError if the broker has no replica."""
-        return self.directories[self.replicas.index(broker_id)]
+        directory = self.directories[self.replicas.index(broker_id)]
+        return LOST_DIR if directory == ABANDONED_DIR else directory
 
     def merge(self, change: PartitionChangeRecord) -> PartitionRegistration:
         """Return the partition after `change`."""

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from klamm import native
 from klamm.kproto import records
 from klamm.kproto.messages.fetch import FetchResponse
+from klamm.log.dirs.kept_records import KeptRecords
 from klamm.log.disk.disk import Buffer, RealFile
 from klamm.server.replication import following
 from klamm.server.replication.following import State
@@ -90,8 +91,7 @@ class FetchedPartition:
             plog.truncate_to(min(gap_offset, self.state.fetch_offset), wait=False)
             self._resume()
         elif self.state.state is State.TRUNCATING:
-            plog.truncate_to(self.state.fetch_offset, wait=False)
-            self._resume()
+            self._cut(self.state.fetch_offset, is_full=False)
 
     def append(self, data: Data) -> Reply[None] | None:
         """Append the records of a Fetch response. Return a reply for the write if it is still in progress, or None."""
@@ -143,13 +143,9 @@ class FetchedPartition:
             )
         else:
             log.info("truncated %s-%d to offset %d", plog.topic, plog.partition, cut.offset)
-        if cut.offset == leader_start:
-            # The logs may diverge even earlier, where the leader has deleted its records and their epochs.
-            # As after OFFSET_OUT_OF_RANGE, this also drops the producer state of the deleted batches.
-            plog.truncate_fully(cut.offset, wait=False)
-        else:
-            plog.truncate_to(cut.offset, wait=False)
-        self._resume()
+        # At the leader's start, the logs may diverge even earlier, where it has deleted its records and their epochs.
+        # As after OFFSET_OUT_OF_RANGE, a full truncation also drops the producer state of the deleted batches.
+        self._cut(cut.offset, is_full=cut.offset == leader_start)
 
     def restart(self, leader_start: int, leader_end: int) -> None:
         """Recover from OFFSET_OUT_OF_RANGE by truncating the log, or by restarting it at the leader's start offset."""
@@ -163,10 +159,20 @@ class FetchedPartition:
             leader_start,
             leader_end,
         )
-        if restart.is_full:
-            plog.truncate_fully(restart.offset, wait=False)
-        else:
-            plog.truncate_to(restart.offset, wait=False)
+        self._cut(restart.offset, is_full=restart.is_full)
+
+    def _cut(self, offset: int, *, is_full: bool) -> None:
+        """Truncate the log and resume fetching. Records that may have been committed are copied aside first."""
+        plog = self.partition.log
+        keep = None
+        # Nobody could read a copy in memory.
+        if following.may_lose_committed(plog, offset) and not plog.log_dir.disk.is_memory:
+            try:
+                keep = KeptRecords(plog, max(offset, plog.log_start_offset))
+            except OSError as error:
+                raise plog.log_dir.fail(error) from error
+        truncate = plog.truncate_fully if is_full else plog.truncate_to
+        truncate(offset, wait=False, keep=keep)
         self._resume()
 
     def _resume(self) -> None:

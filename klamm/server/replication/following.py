@@ -17,7 +17,13 @@ class FollowedLog(Protocol):
     """The `PartitionLog` members that the follower's replication rules use."""
 
     @property
+    def log_start_offset(self) -> int: ...
+
+    @property
     def log_end_offset(self) -> int: ...
+
+    @property
+    def restored_end_offset(self) -> int: ...
 
     @property
     def high_watermark(self) -> int: ...
@@ -112,6 +118,14 @@ def truncation(log: FollowedLog, epoch: int, end_offset: int, fetch_offset: int)
     if own_epoch != epoch:
         return Truncation(min(own_epoch_end, own_end), False)
     return Truncation(min(own_epoch_end, end_offset, own_end), True)
+
+
+def may_lose_committed(log: FollowedLog, offset: int) -> bool:
+    """Return whether a truncation to `offset` may remove committed records, unlike that after an ordinary failover."""
+    if max(offset, log.log_start_offset) >= log.log_end_offset:
+        return False
+    # After a crash, the high watermark is that of the last checkpoint. So an empty leader is evidence of its own.
+    return offset <= log.log_start_offset or offset < max(log.high_watermark, log.restored_end_offset)
 
 
 class Restart(NamedTuple):
