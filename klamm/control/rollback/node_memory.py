@@ -31,6 +31,8 @@ def _clear(context: NodeContext, keeps_settings: bool) -> None:
     broker.listeners.end_throttling()
     if broker.lifecycle is None:  # the node is only a controller
         return
+    for directory in broker.log_dirs.healthy:
+        directory.end_delays()  # a test suite would otherwise keep a minute's worth of deleted records
     broker.replicas.clear_throttle_usage()
     broker.fetch_sessions.allow_eviction()
     broker.topics.forget_deletions()

@@ -140,9 +140,11 @@ def merged(parts: Iterable[ByTopic]) -> ByTopic:
         for name, partitions in part.items():
             topic = result[name] = result.pop(name, {})
             for index, sequences in partitions.items():
-                known = topic.setdefault(index, {})
-                for producer_id, last in sequences.items():
-                    known[producer_id] = max(known.pop(producer_id, last), last)
+                if index not in topic:
+                    topic[index] = dict(sequences)
+                elif (known := topic[index]) != sequences:  # replicas mostly agree, and comparing is much faster
+                    for producer_id, last in sequences.items():
+                        known[producer_id] = max(known.pop(producer_id, last), last)
     return result
 
 

@@ -96,7 +96,7 @@ class LogDir:
         """The time after a producer's last record at which the producer is forgotten (`producer.id.expiration.ms`)."""
         self.ages = LogAges()
         self._lock: Lock | None = None
-        self._timers: dict[object, Timer] = {}
+        self._timers: dict[object, tuple[Timer, Callable[[], None]]] = {}
         self._is_released = False
         self._refusals: Counter[str] = Counter()
         """How often each file could not be renamed or removed because it was in use, by path."""
@@ -149,7 +149,7 @@ class LogDir:
         The next startup removes the files whose delayed deletion was pending.
         """
         self._is_released = True
-        for timer in self._timers.values():
+        for timer, _ in self._timers.values():
             timer.cancel()
         self._timers.clear()
         lock, self._lock = self._lock, None
@@ -280,6 +280,13 @@ class LogDir:
         """
         self._call_later(self.clock, delay_ms, lambda: self._delete_after(pending, paths))
 
+    def end_delays(self) -> None:
+        """Do now what is waiting for a delay, such as removing the files of deleted partitions."""
+        for key in list(self._timers):
+            timer, work = self._timers.pop(key)
+            timer.cancel()
+            work()
+
     def _delete_after(self, pending: Pending | None, paths: list[str]) -> None:
         reply = None if pending is None else pending()
         if reply is None:
@@ -294,7 +301,7 @@ class LogDir:
 
         if not self._is_released:
             key = object()
-            self._timers[key] = clock.call_later(delay_ms, call)
+            self._timers[key] = clock.call_later(delay_ms, call), work
 
     def _delete(self, paths: list[str]) -> None:
         if self.failure is not None:

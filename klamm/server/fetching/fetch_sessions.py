@@ -82,6 +82,11 @@ class FetchSession:
         Adding a partition resets it, because the ACLs may have changed since that request was authorized.
         """
 
+    @property
+    def is_obsolete(self) -> bool:
+        """Whether this broker no longer leads any of the partitions of a follower's session."""
+        return False
+
     def new_partition(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> CachedPartition:
         return CachedPartition(topic, requested)
 
@@ -233,6 +238,10 @@ class FetchSessions:
 
     def _keep(self, session: FetchSession, now_ms: float) -> None:
         """Cache a session and give it an id. If there is no free slot, its id stays 0, as in Kafka."""
+        if session.replica_id >= 0:  # a follower does not close the session of a fetcher that has no partitions left
+            for old in [each for each in self._sessions.values() if each.replica_id == session.replica_id]:
+                if old.is_obsolete:
+                    self.end(old)
         if not self._make_room(now_ms, session.replica_id >= 0):
             return
         session_id = 0

@@ -127,6 +127,10 @@ class FollowerSession(FetchSession):
         self._clock = clock
         self._will_wake = False
 
+    @property
+    def is_obsolete(self) -> bool:
+        return not any(isinstance(each, FollowerPartition) and each.partition for each in self.wants.values())
+
     def new_partition(self, topic: str | bytes, requested: FetchRequest.FetchTopic.FetchPartition) -> FollowerPartition:
         cached = FollowerPartition(topic, requested, self)
         self.changed[topic, cached.index] = cached

@@ -39,7 +39,7 @@ class Watcher(Protocol):
         ...
 
     def on_displaced(self) -> None:
-        """Called when another fetch session of the same follower replaces this one as the partition's watcher."""
+        """Called when this session stops watching the partition: it has resigned, or another session has taken over."""
         ...
 
 
@@ -327,8 +327,10 @@ class Partition(Replica):
         self._commit_callbacks.clear()
         if self.replication is not None:
             self.replication.pending = None
-        for follower in list(self.followers.values()):
+        while self.followers:
+            _, follower = self.followers.popitem()
             follower.on_append()
+            follower.on_displaced()
         self.wake()
 
     # -- the in-sync replicas --
