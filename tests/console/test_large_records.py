@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import csv
 import json
+import time
 from urllib.parse import urljoin
 from urllib.request import urlopen
 
 import pytest
 
+from klamm.console.records import record_scan
 from klamm.console.records.record_scan import RecordScan
 from klamm.kproto.varint import write_varint
 from klamm.testing import Cluster
@@ -58,3 +61,22 @@ def test_an_export_does_not_hold_the_rows_behind_one_newer_timestamp(monkeypatch
         with urlopen(urljoin(cluster.console_url, "/api/export?topic=t&format=jsonl&start=oldest")) as response:
             assert [json.loads(line)["offset"] for line in response] == list(range(4001))
     assert max(held) < 4000
+
+
+@pytest.mark.parametrize("start", ["oldest", "newest"])
+@pytest.mark.parametrize("are_times_in_order", [True, False])
+def test_an_export_of_many_partitions_holds_few_rows(monkeypatch, start, are_times_in_order):
+    monkeypatch.setattr(record_scan, "_HELD_BYTES", 100_000)
+    monkeypatch.setattr(record_scan, "_LANE_BYTES_MIN", 1)
+    held, emit = [], RecordScan._emit
+    monkeypatch.setattr(RecordScan, "_emit", lambda scan, *rest: held.append(len(scan._pending)) or emit(scan, *rest))
+    with Cluster(console=True, topics={"t": 10}, process=False) as cluster:
+        began_ms = int(time.time() * 1000) - 100_000
+        jumps = [0 if are_times_in_order else (each // 10 % 2) * 50_000 for each in range(1000)]
+        rows = [{"value": str(n), "partition": n % 10, "timestamp": began_ms + n + jumps[n]} for n in range(1000)]
+        cluster.produce("t", records=rows)
+        with urlopen(urljoin(cluster.console_url, f"/api/export?topic=t&start={start}")) as response:
+            numbers = [int(row["value"]) for row in csv.DictReader(response.read().decode("utf-8-sig").splitlines())]
+    assert sorted(numbers) == list(range(1000))
+    assert not are_times_in_order or numbers == sorted(numbers, reverse=start == "newest")
+    assert max(held) < 200

@@ -32,6 +32,10 @@ _FETCH_BYTES: Final = 512 * 1024
 _SPAN, _SPAN_MAX = 50, 5000
 """The initial and the maximum size of a span: the number of offsets that are read from one partition in one go."""
 _ROWS_PER_STEP: Final = 200
+_HELD_BYTES, _LANE_BYTES_MIN = 32 << 20, 128 << 10
+"""The memory for the rows that an export holds in order to sort them: for all partitions, and at least for each."""
+_ROW_BYTES: Final = 1500
+"""The approximate memory of a row, apart from its key, value and headers."""
 _NO_LEADER, _LEADER_FAILS = "that have no leader", "that cannot be read from their leader"
 _FEW_PARTITIONS: Final = 20
 """The partition count above which a scan begins by looking up the timestamp of each partition's next record.
@@ -69,6 +73,35 @@ class _PendingRow(NamedTuple):
     signed_offset: int
     partition: int
     row: Json
+    size_bytes: int
+
+
+def _row_bytes(record: Record) -> int:
+    """Estimate the memory of a record's row, which has the content as text and as bytes."""
+    content = (record.key, record.value, *(value for _, value in record.headers))
+    return _ROW_BYTES + 3 * sum(len(each or b"") for each in content)
+
+
+class _Matches:
+    """The matching records of one span, in offset order. It keeps the last `limit` ones that fit into `room_bytes`."""
+
+    def __init__(self, limit: int, room_bytes: float) -> None:
+        self.records: deque[tuple[Record, Mark]] = deque()
+        self._limit, self._room_bytes = limit, room_bytes
+        self.is_cut = False
+        """Whether matches were dropped for lack of room, so that they must be read again."""
+
+    @property
+    def is_full(self) -> bool:
+        return len(self.records) >= self._limit or self._room_bytes <= 0
+
+    def add(self, record: Record, mark: Mark) -> None:
+        while self.is_full:
+            self.is_cut = self.is_cut or len(self.records) < self._limit
+            dropped, _ = self.records.popleft()
+            self._room_bytes += _row_bytes(dropped)
+        self.records.append((record, mark))
+        self._room_bytes -= _row_bytes(record)
 
 
 class _Lane:
@@ -97,6 +130,9 @@ class RecordScan:
         self.selection = Selection(query.test, decoders)
         self._sign = -1 if query.newest else 1
         self._pending: list[_PendingRow] = []
+        self._pending_bytes = 0
+        self._lane_bytes = float("inf")
+        """The memory for the rows of one span. Only whole rows need a limit."""
         self._left = query.limit
         self._done = self._total = 0
         self.ends: dict[int, int] = {}
@@ -169,6 +205,8 @@ class RecordScan:
                 low = max(low, query.offset)
             if low < high:
                 self._lanes.append(_Lane(index, low, high))
+        if query.is_whole and self._lanes:
+            self._lane_bytes = max(_HELD_BYTES // len(self._lanes), _LANE_BYTES_MIN)
         if len(self._lanes) > _FEW_PARTITIONS and query.offset is None:
             yield from self._find_bounds(self._lanes)
 
@@ -182,19 +220,19 @@ class RecordScan:
                 lane.bound = self._sign * known.timestamp
 
     def _read(self, lane: _Lane) -> Work[None]:
-        """Read a partition's next span. Spans are extended to batch boundaries, so that each batch is decoded once."""
+        """Read a partition's next span. It is extended to batch boundaries, unless its rows need too much memory."""
         newest, limit = self._query.newest, self._query.limit
         before = lane.high - lane.low
         offset = max(lane.low, lane.high - lane.span) if newest else lane.low
         end = lane.high if newest else min(lane.low + lane.span, lane.high)
-        matches: deque[tuple[Record, Mark]] = deque(maxlen=limit if newest else None)
+        matches = _Matches(limit, self._lane_bytes)
         first, size, bound = offset, 0, None
-        while offset < end and (newest or len(matches) < limit):
+        while offset < end and (newest or not matches.is_full):
             fetched = yield from self._cluster.run(fetch_marked((self._query.topic, lane.index), offset, _FETCH_BYTES))
             size += len(fetched.data)
             following = offset if fetched.data else (yield from self._log_start(lane))
             for batch, mark in marked(fetched):
-                if batch.base_offset >= lane.high or (not newest and len(matches) >= limit):
+                if batch.base_offset >= lane.high or (not newest and matches.is_full):
                     break
                 following = batch.next_offset
                 if newest and bound is None:
@@ -205,19 +243,25 @@ class RecordScan:
             if following <= offset:
                 break
             offset = following
-        if newest:
+        if matches.is_cut:
+            oldest, _ = matches.records[0]
+            lane.span, lane.high, bound = lane.high - oldest.offset, oldest.offset, oldest.timestamp
+        elif newest:
             lane.high = first
-        else:  # with `limit` matches, the rest of this partition is not needed
-            lane.low = lane.high if len(matches) >= limit or offset < end else min(offset, lane.high)
+        elif matches.is_full:  # with `limit` matches, the rest of this partition is not needed
+            last, _ = matches.records[-1]
+            lane.low = lane.high if len(matches.records) >= limit else last.offset + 1
+        else:
+            lane.low = lane.high if offset < end else min(offset, lane.high)
         self._done += before - (lane.high - lane.low)
         if bound is not None:
             lane.bound = max(lane.bound, self._sign * bound)
-        yield from self._add(lane, matches)
+        yield from self._add(lane, matches.records)
         if self._query.keeps_offset_order:  # otherwise one newer timestamp would hold back all later rows
             lane.bound = max(lane.bound, lane.newest_ms)
         if size > 2 * _FETCH_BYTES:
             lane.span = max(lane.span * _FETCH_BYTES // size, 1)
-        elif size < _FETCH_BYTES:
+        elif size < _FETCH_BYTES and not matches.is_cut:
             lane.span = min(lane.span * 2, _SPAN_MAX)
 
     def _log_start(self, lane: _Lane) -> Work[int]:
@@ -225,7 +269,7 @@ class RecordScan:
         partition = self._query.topic, lane.index
         return (yield from self._cluster.run(list_offsets([partition], EARLIEST)))[partition].offset
 
-    def _search(self, lane: _Lane, batch: Batch, mark: Mark, matches: deque[tuple[Record, Mark]]) -> Work[int | None]:
+    def _search(self, lane: _Lane, batch: Batch, mark: Mark, matches: _Matches) -> Work[int | None]:
         """Add a batch's matching records to `matches`.
 
         Returns the timestamp of the last examined record in scan direction, which is the oldest one if the scan runs
@@ -237,8 +281,8 @@ class RecordScan:
         while decoded := cursor.take(SHORT_STEP.records, SHORT_STEP.size_bytes):
             unread = [record for record in decoded if lane.low <= record.offset < lane.high]
             for index in (yield from self.selection.matching_indexes((query.topic, lane.index), unread)):
-                matches.append((unread[index], mark))
-                if not query.newest and len(matches) >= query.limit:
+                matches.add(unread[index], mark)
+                if not query.newest and matches.is_full:
                     return unread[index].timestamp
             if unread:
                 last_ms = unread[-1].timestamp
@@ -259,22 +303,32 @@ class RecordScan:
                 row |= yield from raw_field(row, record, self._decoders.schemas)
             lane.newest_ms = max(lane.newest_ms, record.timestamp)
             sort_key = lane.newest_ms if self._query.keeps_offset_order else self._sign * record.timestamp
-            entry = _PendingRow(sort_key, self._sign * record.offset, lane.index, row | mark)
+            entry = _PendingRow(sort_key, self._sign * record.offset, lane.index, row | mark, _row_bytes(record))
             heapq.heappush(self._pending, entry)
+            self._pending_bytes += entry.size_bytes
         if len(self._pending) > 4 * self._query.limit:
             self._pending = heapq.nsmallest(self._left, self._pending)
+            self._pending_bytes = sum(entry.size_bytes for entry in self._pending)
+
+    def _is_due(self, bound: float) -> bool:
+        """Return whether the first buffered row is to be emitted, if no unread record has a sort key below `bound`."""
+        if not self._pending or self._left <= 0:
+            return False
+        if self._pending[0].sort_key <= bound:
+            return True
+        # If timestamps jump back and forth, no limited memory can sort them. An early row then changes only the order,
+        # unless the query's limit makes it displace another row.
+        has_all = len(self._pending) + self._total - self._done <= self._left
+        return has_all and self._pending_bytes > 2 * self._lane_bytes * len(self._lanes)
 
     def _emit(self, bound: float, found: Callable[[list[Json]], None]) -> Work[None]:
-        """Emit the buffered rows whose sort key is at most `bound`.
-
-        No unread record may have a sort key below `bound`.
-        """
+        """Emit the buffered rows that are due. No unread record may have a sort key below `bound`."""
         while True:
             rows: list[Json] = []
-            while (
-                self._pending and self._left > 0 and self._pending[0].sort_key <= bound and len(rows) < _ROWS_PER_STEP
-            ):
-                rows.append(heapq.heappop(self._pending).row)
+            while len(rows) < _ROWS_PER_STEP and self._is_due(bound):
+                entry = heapq.heappop(self._pending)
+                rows.append(entry.row)
+                self._pending_bytes -= entry.size_bytes
                 self._left -= 1
             if rows:
                 found(rows)
