@@ -42,6 +42,7 @@ _ZSTD_BLOCK_MAX: Final = 128 * 1024
 _ZSTD_PIECE: Final = 4096
 _PART: Final = 1024 * 1024
 _OUTPUT_IS_FULL: Final = "failed to write whole buffer"  # part of a cramjam error message
+_NO_MEMORY: Final = ("not enough memory", "allocation_failed", "Error -4 ")  # from zstd, lz4 and zlib
 _INT32: Final = struct.Struct(">i")
 
 
@@ -169,6 +170,13 @@ def decompressed(
     raise UnknownCompression(f"unknown compression type id {codec}")
 
 
+def _failure(codec_name: str, error: Exception) -> Exception:
+    """Return the exception for a library's error. Only its text tells a lack of memory from damaged data."""
+    if any(text in str(error) for text in _NO_MEMORY):
+        return MemoryError(f"not enough memory to decompress {codec_name} data")
+    return CompressionError(f"damaged {codec_name} data: {error}")
+
+
 def _too_large(size_bytes_max: int) -> DecompressedTooLarge:
     return DecompressedTooLarge(f"the decompressed data exceeds the limit of {size_bytes_max} bytes")
 
@@ -199,7 +207,7 @@ def _decompress_gzip(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
             is_full = len(part) == _PART and not stream.eof
             position -= len(stream.unused_data)
     except zlib.error as error:
-        raise CompressionError(f"damaged gzip data: {error}") from None
+        raise _failure("gzip", error) from None
     if not stream.eof:
         raise CompressionError("the gzip data is truncated")
 
@@ -322,7 +330,7 @@ def _decompress_lz4(data: bytes, size_bytes_max: int, ignore_header_checksum: bo
                 raise CompressionError("the lz4 frame is truncated")
             part = stream.decompress(b"", min(room + 1, step))
     except (RuntimeError, EOFError) as error:
-        raise CompressionError(f"damaged lz4 data: {error}") from None
+        raise _failure("lz4", error) from None
 
 
 def _lz4_single_block(data: bytes) -> bytes | None:
@@ -403,7 +411,7 @@ def _decompress_zstd(data: memoryview, size_bytes_max: int) -> Iterator[bytes]:
             if stream.eof:
                 position -= len(stream.unused_data)
     except zstandard.ZstdError as error:
-        raise CompressionError(f"damaged zstd data: {error}") from None
+        raise _failure("zstd", error) from None
     if not stream.eof:
         raise CompressionError("the zstd data is truncated")
 
@@ -425,7 +433,7 @@ def _decompress_with_cramjam(codec_name: str, data: _Bytes, size_bytes_max: int)
             size, is_complete = getattr(cramjam, codec_name).decompress_into(data, output), True
         except cramjam.DecompressionError as error:
             if _OUTPUT_IS_FULL not in str(error):
-                raise CompressionError(f"damaged {codec_name} data: {error}") from None
+                raise _failure(codec_name, error) from None
             size, is_complete = room, False
         if size > size_bytes_max:
             raise _too_large(size_bytes_max)

@@ -210,3 +210,18 @@ def test_bombs_take_no_more_memory_than_the_limit_allows() -> None:
     done = subprocess.run([sys.executable, "-c", BOMBS], cwd=root, check=True, capture_output=True, text=True)
     grown_kb = int(done.stdout)
     assert grown_kb < 48 * 1024
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="not applicable: only Linux enforces RLIMIT_DATA")
+def test_a_lack_of_memory_is_not_reported_as_damaged_data():
+    pytest.importorskip("zstandard", reason="not applicable: zstandard is not installed")
+    code = """if True:
+        import resource
+        from klamm.kproto.compression import ZSTD, decompress
+        frame = bytes.fromhex("28b52ffd" "0088" "090000") + b"a"  # a valid frame with a window of 128 MiB
+        assert decompress(ZSTD, frame) == b"a"
+        resource.setrlimit(resource.RLIMIT_DATA, (100 << 20, 100 << 20))
+        decompress(ZSTD, frame)
+    """
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
+    assert done.stderr.endswith("MemoryError: not enough memory to decompress zstd data\n")

@@ -89,7 +89,10 @@ def subcommands(parser: argparse.ArgumentParser, examples: str) -> Callable[...,
 
 
 def run(args: argparse.Namespace) -> int:
-    return run_connected(args, args.function)
+    try:
+        return run_connected(args, args.function)
+    except MemoryError as error:
+        return report(str(error) or "not enough memory", 2)
 
 
 def for_each(names: Iterable[str], action: Callable[[str], Row]) -> tuple[list[Row], int]:
