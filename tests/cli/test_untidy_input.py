@@ -9,6 +9,7 @@ import pytest
 from confluent_kafka import Producer
 
 from compat.features.commands.in_process import klamm
+from klamm.cli.commands import long_lines
 from klamm.client import groups
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
@@ -149,3 +150,17 @@ def test_a_lag_of_the_rest_api_names_an_unreadable_offset(monkeypatch):
         cluster_id = json.loads(rest(cluster, "/v3/clusters"))["data"][0]["cluster_id"]
         warning = warning_of(f"{cluster.rest_url}/v3/clusters/{cluster_id}/consumer-groups/g/lags")
         assert "the offsets of group g in t-1 cannot be read" in warning
+
+
+@pytest.mark.parametrize("exists", [True, False])
+def test_a_line_beyond_the_topics_limit_is_refused_before_its_end(cluster, monkeypatch, exists):
+    monkeypatch.setattr(long_lines, "_LONG_BYTES", 1000)
+    topic, line = f"long-{exists}", b"x" * 2_000_000
+    if exists:
+        cluster.create_topic(topic)
+    done = klamm("produce", topic, stdin=b"a\n" + line)
+    assert done.status == 2 and "line 2 is longer than the limit of 1,048,588 bytes" in done.err
+    assert klamm("produce", topic, "-z", "gzip", stdin=line).status == 0
+    assert klamm("produce", topic, "--lines", "2-", stdin=line + b"\nb").status == 0
+    cluster.create_topic(f"{topic}-raised", config={"max.message.bytes": 3_000_000})
+    assert klamm("produce", f"{topic}-raised", stdin=line).status == 0

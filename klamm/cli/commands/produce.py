@@ -19,6 +19,7 @@ from klamm.cli.commands.input_check import Chunk, InputCheck
 from klamm.cli.commands.input_layout import read_head, recognize
 from klamm.cli.commands.input_lines import LineParser
 from klamm.cli.commands.json_documents import split_documents
+from klamm.cli.commands.long_lines import batch_bytes_max, refuse_long_lines
 from klamm.cli.commands.own_registry import OwnRegistry
 from klamm.cli.commands.parts import (
     EXIT_STATUS,
@@ -247,7 +248,18 @@ class _Load:
                 report(f"the input is read as with {' '.join(added)}. To send each line as it is: --allow input-format")
             parser.layout = layout
         self.sender.noun = parser.noun
-        yield from (split_documents if parser.layout.has_documents else split_lines)(chain(head, chunks))
+        chunks = chain(head, chunks)
+        if self._sends_every_line_unchanged():
+            chunks = refuse_long_lines(chunks, self._batch_bytes_max)
+        yield from (split_documents if parser.layout.has_documents else split_lines)(chunks)
+
+    def _sends_every_line_unchanged(self) -> bool:
+        args, parser = self._args, self._parser
+        is_converted = any(parser.layout) or parser.has_options or parser.parts_with_subject
+        return not is_converted and args.compression == "none" and args.lines is EVERY_NUMBER
+
+    def _batch_bytes_max(self) -> int | None:
+        return batch_bytes_max(self._client, self._args.topic if self._defaults is None else None)
 
     def _can_fail_later(self) -> bool:
         """Return whether later lines can show what the first ones do not. For plain values, a second pass is waste."""
