@@ -92,7 +92,11 @@ def test_normalized_text() -> None:
         ('[["int"]]', "Nested union"),
         ('{"type":"array"}', "Array has no items type"),
         ('{"type":"map"}', "Map has no values type"),
-        ('[{"type":"fixed","name":"F","size":1},{"type":"fixed","name":"F","size":1}]', "Can't redefine: F"),
+        ('[{"type":"fixed","name":"F","size":1},{"type":"fixed","name":"F","size":2}]', "Can't redefine: F"),
+        (
+            '{"type":"record","name":"R","fields":[{"name":"r","type":{"type":"record","name":"R","fields":[]}}]}',
+            "Can't redefine: R",
+        ),
         ("[" * 300 + "]" * 300, "nested in more than 200 levels"),
         ("[" * 100_000, "nested too deeply"),
     ],

@@ -226,6 +226,14 @@ def test_two_references_may_contain_the_same_type():
     assert codec.write('{"Paid":{"meta":{"sender":"a"},"cents":5}}') == b"\x02\x02a\x0a"
     with pytest.raises(ValueError, match="Can't redefine: Meta"):
         union_with(record("Meta", sender="long"))
+    with pytest.raises(ValueError, match="Can't redefine: Meta"):  # otherwise one reference would get the wrong default
+        union_with(record("Meta") | {"fields": [{"name": "sender", "type": "string", "default": "a"}]})
+
+
+def test_a_schema_may_repeat_an_equal_definition():
+    meta = record("Meta", sender="string")
+    text = parse("AVRO", json.dumps(record(early="Meta", first=meta, second=meta)), [], True).text
+    assert json.loads(text) == record(early=meta, first="Meta", second="Meta")
 
 
 def test_a_type_may_be_used_before_its_definition():

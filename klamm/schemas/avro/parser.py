@@ -27,12 +27,12 @@ def parse_avro(text: str, names: dict[str, AvroSchema] | None = None, *, is_new:
     """Parse a schema that may use the types in `names`, and add its own types to `names`. Raises AvroError.
 
     With `is_new`, defaults are validated, and names and namespaces must consist of ASCII letters, digits and
-    underscores. Without it, the schema may repeat the definition of a type in `names`, as two references can.
+    underscores. As in Avro 1.12, a type may be used before its definition, and an equal definition may be repeated.
     """
     tree = _read(text)
     names = {} if names is None else names
     known = list(names)
-    parser = _Parser(names, may_repeat=not is_new)
+    parser = _Parser(names)
     schema = parser.parse(tree, None)
     if missing := next((name for name in parser.used_early if name not in names), None):
         raise AvroError(f"Undefined schema: {missing}")
@@ -89,13 +89,14 @@ def _check_new(types: Iterable[AvroSchema]) -> None:
 
 
 class _Parser:
-    def __init__(self, names: dict[str, AvroSchema], *, may_repeat: bool = False) -> None:
+    def __init__(self, names: dict[str, AvroSchema]) -> None:
         self.names = names
         self.used_early: dict[str, AvroSchema] = {}
         """The types that were used without a definition so far. A later definition fills in the same object."""
         self.spellings: dict[tuple[str, ...], None] = {}
         """The possible names of each of these types."""
-        self._repeatable = set(names) if may_repeat else set()
+        self._unfinished: set[str] = set()
+        """The records whose fields are being parsed."""
         self._depth = 0
 
     def parse(self, tree: Any, space: str | None) -> AvroSchema:
@@ -175,9 +176,10 @@ class _Parser:
         if len(schema.full_name) > NAME_LENGTH_MAX:
             raise AvroError(f"the full name of a type can have up to {NAME_LENGTH_MAX} characters")
         known = self.names.get(schema.full_name)
-        if schema.full_name in PRIMITIVES or (known is not None and schema.full_name not in self._repeatable):
+        if schema.full_name in PRIMITIVES or schema.full_name in self._unfinished:
             raise AvroError(f"Can't redefine: {schema.full_name}")
-        schema = self.used_early.get(schema.full_name, schema)
+        if known is None:
+            schema = self.used_early.get(schema.full_name, schema)
         schema.type_name = type_name
         schema.doc = _text(tree, "doc")
         for alias in _names(tree.get("aliases"), tree):
@@ -190,9 +192,11 @@ class _Parser:
         elif type_name == "fixed":
             _read_fixed(schema, tree)
         else:
+            self._unfinished.add(schema.full_name)
             self._read_fields(schema, tree)
+            self._unfinished.remove(schema.full_name)
         schema.props = {key: value for key, value in tree.items() if key not in reserved}
-        if known is not None and _layout(known, is_definition=True) != _layout(schema, is_definition=True):
+        if known is not None and _compared(known, is_definition=True) != _compared(schema, is_definition=True):
             raise AvroError(f"Can't redefine: {schema.full_name}")
         return known or schema
 
@@ -223,14 +227,20 @@ class _Parser:
             schema.fields.append(field)
 
 
-def _layout(schema: AvroSchema, *, is_definition: bool = False) -> object:
-    """Return what decides how a type's values are written. A named type inside it counts only by its name."""
+def _compared(schema: AvroSchema, *, is_definition: bool = False) -> object:
+    """Return what Java compares in two definitions: all but the docs, the aliases and an enum's default.
+
+    A named type inside a definition counts only by its name, because its own definitions have been compared.
+    """
     if schema.type_name in NAMED and not is_definition:
         return schema.full_name
-    inner = [_layout(each) for each in (*schema.branches, schema.of) if each is not None]
-    fields = [(field.name, _layout(field.schema)) for field in schema.fields]
-    logical = [schema.props.get(name) for name in ("logicalType", "precision", "scale")]
-    return schema.type_name, inner, fields, schema.symbols, schema.size, logical
+    inner = [_compared(each) for each in (*schema.branches, schema.of) if each is not None]
+    fields = [
+        (field.name, _compared(field.schema), field.has_default, field.default, field.order, field.props)
+        for field in schema.fields
+    ]
+    type_name = "record" if schema.type_name == "error" else schema.type_name
+    return type_name, inner, fields, schema.symbols, schema.size, schema.props
 
 
 def _read_enum(schema: AvroSchema, tree: dict[str, Any]) -> None:
