@@ -187,3 +187,21 @@ def test_editions_are_written_as_by_protoc(schema):
     data = codec.write(f'{{"implicit":0,"explicit":0,{fields}}}')
     assert data.hex() == "10001a020102200120022b08032c30013a050a01611001"
     assert '"state":9' in codec.read(b"\x30\x09")  # the enum is open
+
+
+def test_an_import_of_options_needs_no_file():
+    schema = 'edition = "2024"; import option "acme/options.proto"; message M { int32 n = 1 [(acme.unit) = "s"]; }'
+    assert Converter("PROTOBUF", schema).write('{"n":0}') == b"\x08\x00"
+
+
+@pytest.mark.parametrize(
+    ("members", "reason"),
+    [
+        ("int32 n = 1 [features.field_presense = IMPLICIT];", "unknown feature: field_presense"),
+        ("option features.field_presence = IMPLICIT;", "cannot be set for a message"),
+        ("optional int32 n = 1;", "uses features instead"),
+    ],
+)
+def test_an_edition_is_refused_where_protoc_refuses_it(members, reason):
+    with pytest.raises(ValueError, match=reason):
+        Converter("PROTOBUF", f'edition = "2023"; message M {{ {members} }}')

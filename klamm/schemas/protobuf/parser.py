@@ -65,9 +65,7 @@ class _Parser:
                 file.package = tokens.name()
                 tokens.expect(";")
             elif tokens.accept("import"):
-                kind = tokens.take() if tokens.peek() in ("public", "weak") else ""
-                file.imports.append(Import(tokens.string(), kind))
-                tokens.expect(";")
+                self._import()
             elif word == "option":
                 file.options.append(self._option_statement())
             elif word == "message":
@@ -89,6 +87,15 @@ class _Parser:
         """
         self._file.fault = self._file.fault or self._tokens.error(reason)
 
+    def _import(self) -> None:
+        tokens = self._tokens
+        if self._file.edition == "2024" and tokens.accept("option"):
+            tokens.string()  # such a file provides only custom options, so values do not need it
+        else:
+            kind = tokens.take() if tokens.peek() in ("public", "weak") else ""
+            self._file.imports.append(Import(tokens.string(), kind))
+        tokens.expect(";")
+
     def _syntax(self) -> None:
         tokens = self._tokens
         if tokens.position:
@@ -103,6 +110,8 @@ class _Parser:
 
     def _edition(self) -> None:
         tokens = self._tokens
+        if tokens.position:
+            tokens.fail("'edition' must be the first statement of a file")
         tokens.take()
         tokens.expect("=")
         self._file.syntax, self._file.edition = "editions", tokens.string()
@@ -159,6 +168,8 @@ class _Parser:
             tokens.fail("'required' label forbidden in proto3 field declarations")
         if label and not needs_label:
             self._fault(f"a field of a oneof cannot be {label}")
+        if self._file.edition and (label in ("optional", "required") or tokens.peek() == "group"):
+            tokens.fail("a file with an edition uses features instead of 'optional', 'required' and 'group'")
         if tokens.peek() == "group":
             return self._group(label)
         kind = tokens.name()

@@ -37,6 +37,7 @@ from klamm.schemas.protobuf.tree import (
 _Field: Final = descriptor_pb2.FieldDescriptorProto
 _FEATURES: Final = ("field_presence", "enum_type", "repeated_field_encoding", "utf8_validation", "message_encoding")
 """The features of editions that affect values. Edition 2024 has the same defaults for them as 2023."""
+_OTHER_FEATURES: Final = ("json_format", "enforce_naming_style", "default_symbol_visibility")
 
 
 def messages(names: TypeResolver) -> dict[tuple[int, ...], Descriptor]:
@@ -197,6 +198,8 @@ class _Writer:
         return values
 
     def _members(self, message: Message, target: descriptor_pb2.DescriptorProto, scope: str) -> None:
+        if self._file.edition and (features := _features(message.options)):
+            raise ValueError(f"the feature {min(features)} cannot be set for a message, but only for a file or a field")
         for inner, nested in zip(message.all_messages(), target.nested_type, strict=False):
             self._members(inner, nested, f"{scope}.{inner.name}")
         taken = {member.name.lower() if isinstance(member, Group) else member.name for member in message.members()}
@@ -310,6 +313,9 @@ def _features(options: Sequence[Option]) -> dict[str, object]:
             given |= option.value
         elif option.name.startswith("features."):
             given[option.name.removeprefix("features.")] = option.value
+    # A language's own features have names such as `(pb.go).api_level`.
+    if unknown := [name for name in given if name.isidentifier() and name not in _FEATURES + _OTHER_FEATURES]:
+        raise ValueError(f"unknown feature: {unknown[0][:50]}")
     return {name: given[name] for name in _FEATURES if name in given}
 
 
