@@ -134,6 +134,11 @@ class ClusterDirectory:
         match = re.search(rf"(?:^|,){listener}://[^,]*:(\d+)(?:,|$)", listeners)
         return int(match[1]) if match else 0
 
+    def last_ports(self) -> set[int]:
+        """Return the ports of all nodes' listeners in the last run."""
+        listeners = ",".join(node.settings.get("listeners", "") for node in self._nodes.values())
+        return {int(port) for port in re.findall(r":(\d+)(?:,|$)", listeners)}
+
     def controller_port(self, node_id: int) -> int:
         """Return the port at which the other nodes expect this controller, or 0 if it may use any port."""
         if not self.voters.voters:

@@ -161,6 +161,8 @@ class NodeInProcess:
 
         def new_services(broker: Broker, network: Network) -> list[Service]:
             broker.replaced_key_stores = plan.replaced_key_stores
+            if config.is_broker:
+                broker.replicas.avoid_ports(plan.foreign_ports)
             if plan.logs_requests:
                 from klamm.server.network.request_log import BrokerRecorder
 

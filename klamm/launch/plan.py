@@ -60,6 +60,8 @@ class NodePlan(NamedTuple):
     """The host that replaces the first listener's host. `port` likewise replaces that listener's port."""
     port: int | None = None
     held_ports: Sequence[int] = ()
+    foreign_ports: Sequence[int] = ()
+    """The ports of the last run that another program has now, such as the original of a copied cluster."""
     node_id: int = 1
     """The node's id. This field and `roles` are used only if klamm has planned a whole cluster.
 
@@ -344,6 +346,7 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Seq
     common = common._replace(
         environ={**common.environ, "CLUSTER_ID": cluster_id or uuid_text(SystemEntropy().uuid())},
         held_ports=ports.held,
+        foreign_ports=[] if directory is None or placed else _foreign_ports(spec, directory, ports),
         initial_voters=_initial_voters(spec, nodes, directory),
         service_peers=peers,
     )
@@ -451,6 +454,13 @@ def _take_stored_ports(
             )
         ports.take(DEFAULT_HOST, port)
     return fixed
+
+
+def _foreign_ports(spec: ClusterSpec, directory: ClusterDirectory, ports: Ports) -> list[int]:
+    from klamm.launch.ports import is_free
+
+    given_up = sorted(directory.last_ports().difference(ports.held))
+    return [port for port in given_up if not is_free(spec.host or DEFAULT_HOST, port)]
 
 
 def _initial_voters(spec: ClusterSpec, nodes: Sequence[LocalNode], directory: ClusterDirectory | None) -> str:

@@ -129,3 +129,24 @@ async def test_a_follower_that_starts_alone_says_what_it_waits_for(filled, tmp_p
         await eventually(lambda: "a majority of the controllers 1, 2, 3 must be running" in caplog.text)
         starting.cancel()
         await asyncio.wait([starting])
+
+
+async def test_a_copy_does_not_contact_the_brokers_of_the_original(filled, tmp_path):
+    """Until a broker has registered again, the copied metadata has the address of its original."""
+    original = shutil.copytree(filled, tmp_path / "original")
+    with Cluster(brokers=3, data_dir=original) as running:
+        running.outage()  # so that no file changes during the copy
+        shutil.copytree(original, tmp_path / "copy")
+        running.end_outage()
+        plan = plan_cluster(ClusterSpec(brokers=3, port=0, data_dir=str(tmp_path / "copy")), {})
+        ports = {int(address.rpartition(":")[2]) for address in running.bootstrap_servers.split(",")}
+        with plan.open_directory():
+            nodes = [NodeInProcess(each) for each in plan.nodes[:2]]
+            try:
+                await asyncio.gather(*(node.start() for node in nodes))
+                broker = nodes[0].node.broker
+                assert broker.metadata.image.cluster.brokers[3].listeners["PLAINTEXT"].port in ports
+                assert broker.brokers.endpoint(3) is None
+                assert broker.brokers.endpoint(1).port == nodes[0].serving.port
+            finally:
+                await asyncio.gather(*(node.kill() for node in nodes))

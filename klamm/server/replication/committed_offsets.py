@@ -32,9 +32,7 @@ async def has_committed(
         topic = topics.setdefault(topic_id, FetchRequest.FetchTopic(topic_id=topic_id, partitions=[]))
         topic.partitions.append(topic.FetchPartition(partition=index, fetch_offset=end, partition_max_bytes=1))
     request = FetchRequest(max_wait_ms=0, min_bytes=0, max_bytes=1, topics=list(topics.values()))
-    # `broker.brokers` knows no addresses until the replicas have started.
-    other = broker.metadata.image.cluster.brokers.get(other_id)
-    endpoint = None if other is None else other.listeners.get(broker.config.listeners.inter_broker)
+    endpoint = broker.replicas.endpoint_in(broker.metadata.image, other_id)
     channel = BrokerChannels(broker.brokers.channels, lambda _: endpoint).open(other_id, "klamm-lost-data", _TIMEOUT_MS)
     try:
         response = await channel.send(request, _VERSION).future()

@@ -89,7 +89,7 @@ class Replicas(ReplicaIndex):
         self.read_done = self._context.read_done
         """Wakes the requests that wait for partitions which have changed since the last call."""
         self.is_stale = self._context.is_stale
-        self.endpoint = self._context.endpoint
+        self.endpoint, self.endpoint_in = self._context.endpoint, self._context.endpoint_in
 
     @property
     def leader_quota(self) -> ReplicationQuota:
@@ -110,6 +110,13 @@ class Replicas(ReplicaIndex):
     def selects_by_rack(self) -> bool:
         """Whether consumers are directed to replicas in their rack (KIP-392)."""
         return self._context.selects_by_rack
+
+    def avoid_ports(self, ports: Sequence[int]) -> None:
+        """Never connect to a broker that is registered with one of these ports, because another program has them.
+
+        A copied cluster would otherwise replicate with its original until all its brokers have registered again.
+        """
+        self._context.foreign_ports = ports
 
     def on_leadership(self, listener: Callable[[Partition, bool], None]) -> None:
         """Call `listener(partition, leads)` whenever this broker gains or loses the leadership of a partition."""

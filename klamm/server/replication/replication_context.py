@@ -7,7 +7,7 @@ single-replica partitions.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 
 from klamm.metadata.image.image import BROKER_RESOURCE, EMPTY
@@ -56,6 +56,7 @@ class ReplicationContext:
         self, node_id: int, settings: Settings, clock: Clock, dependencies: ReplicationDependencies | None
     ) -> None:
         self.image: MetadataImage | None = None
+        self.foreign_ports: Sequence[int] = ()
         self.clock = clock
         self._node_id = node_id
         self._settings = settings
@@ -218,10 +219,12 @@ class ReplicationContext:
 
     def endpoint(self, broker_id: int) -> Endpoint | None:
         """Return a broker's inter-broker endpoint, or None if it is unknown."""
-        broker = None if self.image is None else self.image.cluster.brokers.get(broker_id)
-        if broker is None:
-            return None
-        return broker.listeners.get(self._inter_broker)
+        return None if self.image is None else self.endpoint_in(self.image, broker_id)
+
+    def endpoint_in(self, image: MetadataImage, broker_id: int) -> Endpoint | None:
+        broker = image.cluster.brokers.get(broker_id)
+        endpoint = None if broker is None else broker.listeners.get(self._inter_broker)
+        return None if endpoint is None or endpoint.port in self.foreign_ports else endpoint
 
     # -- requests to other nodes --
 
