@@ -273,3 +273,16 @@ def test_a_reset_says_that_it_ends_the_failure_of_a_shared_fixture(tmp_path):
         "reset has ended the pause of node 1",
         "restore has ended the outage",
     ]
+
+
+# -- memory --
+
+
+def test_resets_leave_neither_records_nor_followers_sessions(tmp_path):
+    with Cluster(brokers=2, data_dir=tmp_path, process=False) as cluster:
+        for _ in range(4):
+            cluster.create_topic("t", 2, replication_factor=2)
+            cluster.produce("t", values=["a"])
+            cluster.reset()
+        wait_until(lambda: not list(tmp_path.glob("*/data/t-*")), "the deleted partitions are gone", timeout_s=20)
+        assert max(len(node.node.broker.fetch_sessions) for node in cluster._host._runner.nodes) <= 1
