@@ -9,6 +9,7 @@ from typing import Final
 from klamm.client.blocking import Client
 from klamm.client.configs import BROKER, TOPIC, describe_configs
 from klamm.kproto.errors import KafkaError
+from klamm.record_tools.number_sets import NumberSet
 
 _LONG_BYTES: Final = 8 << 20
 """A shorter line needs little memory, so the broker can judge it, and no lookup is needed."""
@@ -26,8 +27,10 @@ def batch_bytes_max(client: Client, topic: str | None) -> int | None:
     return next((int(row.value) for row in rows if row.value), None)
 
 
-def refuse_long_lines(chunks: Iterable[bytes], find_limit: Callable[[], int | None]) -> Iterator[bytes]:
-    """Pass the chunks on, and raise ValueError once an unfinished line exceeds the limit."""
+def refuse_long_lines(
+    chunks: Iterable[bytes], wanted: NumberSet, find_limit: Callable[[], int | None]
+) -> Iterator[bytes]:
+    """Pass the chunks on, and raise ValueError once an unfinished line that is `wanted` exceeds the limit."""
     find_limit = cache(find_limit)
     number, line_bytes = 1, 0
     for chunk in chunks:
@@ -36,7 +39,7 @@ def refuse_long_lines(chunks: Iterable[bytes], find_limit: Callable[[], int | No
             number, line_bytes = number + ends, len(chunk) - chunk.rindex(b"\n") - 1
         else:
             line_bytes += len(chunk)
-        if line_bytes > _LONG_BYTES and (limit := find_limit()) is not None and line_bytes > limit:
+        if line_bytes > _LONG_BYTES and number in wanted and (limit := find_limit()) and line_bytes > limit:
             raise ValueError(
                 f"line {number} is longer than the limit of {limit:,} bytes: raise the topic's max.message.bytes, "
                 "or pass --compression"

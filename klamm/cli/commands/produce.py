@@ -249,14 +249,10 @@ class _Load:
             parser.layout = layout
         self.sender.noun = parser.noun
         chunks = chain(head, chunks)
-        if self._sends_every_line_unchanged():
-            chunks = refuse_long_lines(chunks, self._batch_bytes_max)
-        yield from (split_documents if parser.layout.has_documents else split_lines)(chunks)
-
-    def _sends_every_line_unchanged(self) -> bool:
-        args, parser = self._args, self._parser
         is_converted = any(parser.layout) or parser.has_options or parser.parts_with_subject
-        return not is_converted and args.compression == "none" and args.lines is EVERY_NUMBER
+        if not is_converted and self._args.compression == "none":  # otherwise a record can be smaller than its line
+            chunks = refuse_long_lines(chunks, self._args.lines, self._batch_bytes_max)
+        yield from (split_documents if parser.layout.has_documents else split_lines)(chunks)
 
     def _batch_bytes_max(self) -> int | None:
         return batch_bytes_max(self._client, self._args.topic if self._defaults is None else None)
