@@ -57,7 +57,7 @@ def from_export(row: Any, parts_to_encode: Collection[str] = ()) -> Any:
         return _from_console(row, parts_to_encode)
     if "payload" in row and "offset" in row and "value" not in row:
         return _from_kcat(row)
-    return _from_rpk(row) if _is_from_rpk(row) else row
+    return _from_rpk(row) if is_from_rpk(row) else row
 
 
 def source_digests(row: dict[str, Any], part: str, written: int | UUID) -> frozenset[str] | None:
@@ -101,7 +101,7 @@ def _from_kcat(row: dict[str, Any]) -> dict[str, Any]:
     return converted | {"headers": [{"name": name, "value": _kcat_data(value)} for name, value in pairs]}
 
 
-def _is_from_rpk(row: dict[str, Any]) -> bool:
+def is_from_rpk(row: dict[str, Any]) -> bool:
     """Return whether a line has rpk's fields. rpk leaves out an empty list of headers, and calls their name `key`."""
     if not _RPK_FIELDS <= row.keys() <= {*_RPK_FIELDS, *PARTS, "headers"} or row.keys().isdisjoint(PARTS):
         return False

@@ -284,12 +284,12 @@ def test_plain_json_loses_the_header_that_names_its_former_schema(running):
 
 @pytest.mark.parametrize("indent", [None, 2])
 def test_a_dump_of_rpk(cluster, indent):
-    place = {"topic": "old", "timestamp": int(time.time() * 1000), "partition": 0}
+    place = {"timestamp": int(time.time() * 1000), "partition": 0}
     rows = [
-        place | {"offset": 0, "value": "tea", "headers": [{"key": "trace", "value": "1"}]},
-        place | {"offset": 1, "key": "gone"},
+        {"topic": "old", "value": "tea", "headers": [{"key": "trace", "value": "1"}], **place, "offset": 0},
+        {"topic": "old", "key": "gone", **place, "offset": 1},
     ]
     dump = "".join(f"{json.dumps(row, indent=indent)}\n" for row in rows)
-    run(f"produce rpk-{indent} --json {'--documents' if indent else ''}", dump)
+    assert "read as with --json" in klamm("produce", f"rpk-{indent}", stdin=dump).err
     found = [(each.key, each.value, list(each.headers)) for each in cluster.records(f"rpk-{indent}")]
     assert found == [(None, b"tea", [("trace", b"1")]), (b"gone", None, [])]

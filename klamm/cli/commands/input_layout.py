@@ -9,11 +9,13 @@ from typing import Final
 from klamm.cli.commands.json_documents import is_unfinished, split_documents
 from klamm.findings import Finding, Kind
 from klamm.schemas.exact_json import is_json
-from klamm.schemas.exported_records import CSV_HEADER, read_record_line
+from klamm.schemas.exported_records import CSV_HEADER, is_from_rpk, read_record_line
 from klamm.schemas.record_json import KNOWN_FIELDS
 from klamm.tuples import NamedTuple
 
 _DUMP_START: Final = re.compile(rb'[\s\[]*\{\s*"topic":\s*"[^"]+",\s*"partition":\s*\d+,\s*"offset":\s*\d+,')
+_RPK_START: Final = re.compile(rb'[\s\[]*\{\s*"topic":\s*"[^"]+",\s*"(?:key|value)":\s*"')
+_RPK_END: Final = ["timestamp", "partition", "offset"]
 _FIRST_FIELD: Final = b'{"topic":'
 _HEAD_BYTES_MAX: Final = 4 << 20
 """A dump with a longer first record is not recognized, but refused by `judge_layout`."""
@@ -56,7 +58,7 @@ def recognize(head: bytes, given: Layout) -> Layout:
     is_array = head.lstrip().startswith(b"[")
     spans_lines = _begins_document(first_lines)
     has_records = given.has_records
-    if not has_records and _DUMP_START.match(head):
+    if not has_records and (_DUMP_START.match(head) or _RPK_START.match(head)):
         has_records = _is_record(lines if is_array or spans_lines else first_lines[:1])
     if has_records:
         return Layout(True, given.has_documents or spans_lines or bool(_ARRAY_OF_OBJECTS.match(head)))
@@ -85,6 +87,9 @@ def _is_record(lines: list[bytes]) -> bool:
         row = read_record_line(next(split_documents([b"\n".join(lines)]))[0], is_strict=False)
     except ValueError:
         return False
+    fields = list(row)
+    if fields[1] != "partition":  # it begins like a dump of rpk
+        return fields[-3:] == _RPK_END and is_from_rpk(row)
     if _KCAT_FIELDS.issubset(row):
         return True
     is_exported = "value_kind" in row or row.get("encoding") == "base64"
