@@ -3,7 +3,8 @@
     python -m compat.bench.reset_cycles [--cycles 2000] [--brokers 3]
 
 In each cycle, a new idempotent producer writes 100 kB to a topic with three replicated partitions, as a test would. The
-cluster runs in this process. A CPU time is the median of the last 50 cycles.
+cluster runs in this process. A machine's speed drifts, so a second cluster that has had 100 cycles takes turns with it
+at the end. A CPU time is the median of 50 turns.
 """
 
 from __future__ import annotations
@@ -36,13 +37,17 @@ def main() -> None:
     parser.add_argument("--cycles", type=int, default=2000)
     parser.add_argument("--brokers", type=int, default=3)
     args = parser.parse_args()
-    times_s = []
-    with Cluster(brokers=args.brokers, process=False) as cluster:
+    with Cluster(brokers=args.brokers, process=False) as old:
         for number in range(1, args.cycles + 1):
-            times_s.append(_cycle(cluster, args.brokers))
+            _cycle(old, args.brokers)
             if number == _FIRST or number % 500 == 0 or number == args.cycles:
-                megabytes, cpu_s = psutil.Process().memory_info().rss / 1e6, statistics.median(times_s[-_MEASURED:])
-                print(f"after {number:,} cycles: {megabytes:.1f} MB, {cpu_s * 1000:.1f} ms of CPU each", flush=True)
+                print(f"after {number:,} cycles: {psutil.Process().memory_info().rss / 1e6:.1f} MB", flush=True)
+        with Cluster(brokers=args.brokers, process=False) as young:
+            for _ in range(_FIRST):
+                _cycle(young, args.brokers)
+            turns = [(_cycle(young, args.brokers), _cycle(old, args.brokers)) for _ in range(_MEASURED)]
+    for number, times_s in zip((_FIRST, args.cycles), zip(*turns, strict=True), strict=True):
+        print(f"after {number:,} cycles: {statistics.median(times_s) * 1000:.1f} ms of CPU for a cycle")
 
 
 if __name__ == "__main__":

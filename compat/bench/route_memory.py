@@ -1,9 +1,9 @@
 """Measures the memory of each route for reading and writing records, for a usual topic and one ten times as large.
 
-    python -m compat.bench.route_memory [--records 20000] [--cap 1024] [--only export]
+    python -m compat.bench.route_memory [--records 10000] [--cap 1024] [--only export]
 
 A record has 500 bytes of JSON. Each route gets a newly started broker with its data on disk. A figure is the peak of
-the anonymous memory, which leaves out the mapped segment files, and is sampled every 5 ms. For the broker it is the
+the anonymous memory, which leaves out the mapped segment files, and is sampled every 20 ms. For the broker it is the
 growth during the route. Both processes run with RLIMIT_DATA set to `--cap` MB. It needs Linux.
 """
 
@@ -124,7 +124,7 @@ def _measure(command: str, folder: Path, broker: psutil.Process, cap_mb: int) ->
                     [command_mb, *(_anonymous_mb(psutil.Process(int(each))) for each in children.read_text().split())]
                 )
             broker_mb = max(broker_mb, _anonymous_mb(broker))
-            time.sleep(0.005)
+            time.sleep(0.02)
         output, _ = process.communicate()
     return command_mb, broker_mb - before_mb, -1 if process.returncode else int(output)
 
@@ -148,9 +148,9 @@ def _cell(route: str, folder: Path, count: int, cap_mb: int) -> str:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--records", type=int, default=20_000)
+    parser.add_argument("--records", type=int, default=10_000)
     parser.add_argument("--cap", type=int, default=1024, metavar="MB")
-    parser.add_argument("--only", default="", help="measure only the routes whose names contain this text")
+    parser.add_argument("--only", nargs="+", default=[""], help="measure only the routes with one of these words")
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as top:
         folders = {count: Path(top, str(count)) for count in (args.records, 10 * args.records)}
@@ -161,7 +161,7 @@ def main() -> None:
         print("| Route |", *(f"Command, {count:,} records | Broker |" for count in folders))
         print("| --- |" + " ---: |" * 4)
         for route in (*_WRITES, *_READS):
-            if args.only in route:
+            if any(word in route for word in args.only):
                 print(
                     f"| {route} |",
                     *(f"{_cell(route, folder, count, args.cap)} |" for count, folder in folders.items()),
