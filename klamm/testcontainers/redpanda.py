@@ -57,6 +57,8 @@ _SETTINGS: Final = {
     "node_id": "node.id",
 }
 """Kafka's setting for each of Redpanda's properties that has one."""
+_BOOLEANS: Final = dict.fromkeys(("true", "yes", "on"), True) | dict.fromkeys(("false", "no", "off"), False)
+"""Redpanda reads YAML 1.1, and also accepts these words in quotes."""
 _STARTED_LINES: Final = "Started Kafka API server\nSuccessfully started Redpanda!\nInitialized cluster_id to {}\n"
 """The lines that tests wait for. Redpanda writes its log to the standard error."""
 _IS_USED: Final = "is used by klamm"
@@ -108,6 +110,13 @@ class _Properties:
     def take(self, name: str, default: Any = None) -> Any:
         value = self.unread.pop(name, None)
         return default if value is None else value
+
+    def is_on(self, name: str, default: bool) -> bool:
+        """Take a Boolean property. Raises Refused."""
+        text = str(self.take(name, default)).lower()
+        if text not in _BOOLEANS:
+            raise Refused(f"Redpanda's {name.removeprefix('redpanda.')} must be true or false")
+        return _BOOLEANS[text]
 
     def listeners(self, name: str, default_port: int | None = None) -> list[dict[str, Any]]:
         return _as_list(self.take(name, default_port and {"address": "127.0.0.1", "port": default_port}))
@@ -169,7 +178,7 @@ def _listener(flag: str, text: str) -> dict[str, Any]:
 
 def _kafka_settings(properties: _Properties) -> dict[str, str]:
     """Return the settings for Redpanda's listeners, its authorization and the properties in `_SETTINGS`."""
-    has_sasl = properties.take("redpanda.enable_sasl", False)
+    has_sasl = properties.is_on("redpanda.enable_sasl", False)
     settings: dict[str, Any] = {"auto.create.topics.enable": False, "node.id": 0, **TIMESTAMPS_BEFORE_KAFKA_4}
     for name, setting in _SETTINGS.items():
         if (value := properties.take(f"redpanda.{name}")) is not None:
@@ -178,9 +187,10 @@ def _kafka_settings(properties: _Properties) -> dict[str, str]:
         if properties.unread.get(name) is True:
             properties.take(name)
     superusers = properties.take("redpanda.superusers", ())
-    if properties.take("redpanda.kafka_enable_authorization", has_sasl):
+    if properties.is_on("redpanda.kafka_enable_authorization", has_sasl):
         settings["authorizer.class.name"] = STANDARD_AUTHORIZER
-        settings["super.users"] = ";".join(f"User:{name}" for name in superusers)
+        names = [superusers] if isinstance(superusers, str) else superusers
+        settings["super.users"] = ";".join(f"User:{name}" for name in names)
     advertised = {each.get("name"): each for each in properties.listeners("redpanda.advertised_kafka_api")}
     lists: dict[str, list[str]] = {"listeners": [], "advertised.listeners": [], "listener.security.protocol.map": []}
     for index, listener in enumerate(properties.listeners("redpanda.kafka_api", 9092)):
@@ -248,8 +258,8 @@ def _awaits_node_file(shell: Shell) -> bool:
 
 async def run_rpk(shell: Shell, words: list[str], streams: Streams) -> int:
     arguments = words if words[0] == "redpanda" else words[1:]
-    if words[0] == "entrypoint" and arguments:  # Compose files give it `redpanda start` as one word
-        arguments = [*arguments[0].split(), *arguments[1:]]
+    if words[0] == "entrypoint":  # it splits its arguments again, so Compose files write `-X user=a` as one word
+        arguments = " ".join(arguments).split()
         if arguments[:1] == ["rpk"]:
             del arguments[0]
     for start in (["redpanda", "start"], ["start"]):

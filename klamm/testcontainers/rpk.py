@@ -11,6 +11,7 @@ import json
 import sys
 import time
 from collections.abc import Mapping, Sequence
+from itertools import takewhile
 from typing import Any, Final
 
 from klamm.cli.client_access import access_from
@@ -68,8 +69,10 @@ class Call(NamedTuple):
 
 def parse(arguments: list[str], environ: Mapping[str, str], own_broker: str) -> Call:
     """Parse a command line. `own_broker` is the default address. Raises Refused."""
-    if arguments and not arguments[0].startswith("-"):
-        _command(arguments)  # name a missing command rather than one of its flags
+    # Name a missing command rather than one of its flags. Flags may also stand before or between a command's words.
+    leading = list(takewhile(lambda word: not word.startswith("-"), arguments))
+    if not any(name.split()[: len(leading)] == leading for name in _COMMANDS):
+        _command(leading)
     own = "partitions= replicas= topic-config= config= if-not-exists exit-when-healthy watch set= delete= no-confirm"
     names = [*own.split(), "format=", *(f"{flag[2:]}=" for flag in _FLAGS)]
     found, rest = option_list(["rpk", *arguments], "X:p:r:c:s:d:ew", *names)
@@ -226,6 +229,9 @@ def _change_topics(client: Client, call: Call) -> int:
     partitions = int(call.flags.get("--partitions", ["-1"])[-1])
     replicas = int(call.flags.get("--replicas", ["-1"])[-1])
     entries = [entry.partition("=") for entry in call.flags.get("--topic-config", []) + call.flags.get("--set", [])]
+    for key, separator, _ in entries:
+        if not separator:
+            raise ValueError(f"the topic setting {key!r} needs the form NAME=VALUE")
     config = [(key, value) for key, _, value in entries]
     status = 0
     results = dict.fromkeys(call.operands, "OK")

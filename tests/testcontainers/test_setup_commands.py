@@ -165,6 +165,9 @@ def test_redpandas_usual_command_line_checks_and_setup(endpoint):
     sh(setup, "rpk topic create a -p3 -r 1 -c cleanup.policy=compact --brokers=panda:29092")
     assert "TOPIC_ALREADY_EXISTS" in sh(setup, "rpk -X brokers=panda:29092 topic create a b", 1)
     assert sh(broker, "rpk topic list") == "NAME  PARTITIONS  REPLICAS\na     3           1\nb     1           1\n"
+    assert "NAME=VALUE" in sh(broker, "rpk topic alter-config a --set cleanup.policy", 1)
+    creator = endpoint.run(REDPANDA, command=["topic", "-X brokers=panda:29092", "create", "c"], network=network)
+    assert creator.wait(timeout=60)["StatusCode"] == 0
     assert "`rpk topic consume`" in sh(broker, "rpk topic consume a -n 1", 127)
     sh(broker, "rpk cluster health && curl -f localhost:8081/status/ready")
     assert json.loads(sh(broker, "curl -f localhost:9644/v1/brokers"))[0]["is_alive"]
@@ -195,6 +198,8 @@ def test_redpandas_cluster_properties_take_effect_and_last_with_the_volume(endpo
     assert b"segment_fallocation_step has no effect" in broker.logs()
     assert partition_counts(broker, "b") == ["a 1", "b 3"]
     assert "num.partitions" in sh(broker, "rpk cluster config set default_topic_partitions many", 1)
+    assert "true or false" in sh(broker, "rpk cluster config set enable_sasl never", 1)
+    sh(broker, "rpk cluster config set enable_sasl no")
     assert "oidc_url" in sh(broker, "rpk cluster config set oidc_url x", 1)
     sh(broker, "rpk cluster config set auto_create_topics_enabled false --no-confirm && curl -f localhost:8082/topics")
     sh(broker, "rpk topic alter-config a b --set retention.ms=5000 -s segment.ms=7000")
@@ -214,3 +219,5 @@ def test_rpk_needs_a_login_only_for_kafkas_api(endpoint):
     sh(broker, "rpk cluster health --exit-when-healthy")
     assert "0*  127.0.0.1  9092" in sh(broker, "rpk cluster info -X user=admin -X pass=secret")
     sh(broker, "rpk cluster info --user admin --password wrong", 1)
+    sh(broker, "rpk cluster config set superusers other && rpk topic create a --user admin --password secret", 1)
+    sh(broker, "rpk cluster config set superusers admin && rpk topic create a --user admin --password secret")

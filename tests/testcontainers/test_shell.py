@@ -58,6 +58,7 @@ SCRIPTS = [
     "printf 'a=a\\n\\nb' > f; sed -i 's/a/&\\//' f; sed -E -e 's|(a)|\\10|g' -e 's/^/ /' f",
     "echo b,a | tr , '\\n' | sort; echo 'a b' | tr -d ' '; echo a:b | awk -F: '{print $2}'; echo a | cut -d: -f2",
     "printf 'A B\\na b\\nc d\\n' > t; awk 'NR>1{print $2, $1}' t; awk 'NR == 2' t; awk ' NR != 2 { print $0; }' < t",
+    "echo 'a  b' | awk '{print}'",
     "dirname /a/b/ a / /a a//b ''; cd \"$(dirname \"$0\")\"",
     "printf '%-3s|%02d%%\\n' a 5; echo -n -e '\\033[0m'; date +%Y | wc -c; exit -1",
     "while true; do echo y; done | head -n 2; echo 'echo $1' | bash -s -- a; echo a | { cat; cat; }",
@@ -85,6 +86,7 @@ def test_a_script_has_the_same_result_as_in_bash(container, tmp_path, number):
     ("script", "reason"),
     [
         ("keytool -list || sleep 1", "cannot run `keytool`"),
+        ("keytool -list && true", "cannot run `keytool`"),
         ("curl -T file localhost:1", "-T not recognized"),
         ("curl -H nonsense localhost:1", "`curl` only as in"),
         ("echo a | awk 'END {print NR}'", "`awk` only as in"),
@@ -121,9 +123,14 @@ def test_anything_else_is_refused_by_name(container, script, reason):
 
 
 def test_a_script_may_ignore_a_refusal(container):
-    result = container.exec_run(["sh", "-ec", "keytool -list || true; jq . | cat || echo $?; echo alive"])
+    result = container.exec_run(["sh", "-ec", "keytool -list || true; jq . | cat && exit || echo $?; echo alive"])
     assert (result.exit_code, result.output) == (0, b"127\nalive\n")
     assert b"cannot run `jq`" in container.logs()
+
+
+def test_a_missing_file_does_not_stop_a_setup_script(shared):
+    setup = shared.run(command=["sh", "-c", "awk NR==1 /missing; curl -d @/missing localhost:1"])
+    assert setup.wait(timeout=60)["StatusCode"] == 26
 
 
 def test_a_script_cannot_reach_the_files_of_this_machine(container, tmp_path):

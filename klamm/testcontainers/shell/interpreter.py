@@ -10,7 +10,6 @@ import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from functools import partial
-from itertools import zip_longest
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -30,7 +29,7 @@ Program: TypeAlias = "Callable[[Shell, list[str], Streams], Awaitable[int]]"
 """A program gets its name and its arguments, and returns its exit status."""
 _Saved: TypeAlias = dict[str, tuple[str | None, list[str] | None]]
 """The earlier entries of `environ` and `unexported`, for variables that are changed temporarily."""
-_FILE_UTILITIES: Final = ("mkdir", "touch", "sed", "cat", "head", "tail", "wc", "sort", "cut")
+_FILE_UTILITIES: Final = ("mkdir", "touch", "sed", "cat", "head", "tail", "wc", "sort", "cut", "awk")
 _DECLARATIONS: Final = ("export", "local", "declare", "readonly")
 _LOOPS: Final = ("for", "for ((", "while", "until")
 _STANDARD_DESCRIPTORS: Final = ("0", "1", "2", "&")
@@ -220,14 +219,14 @@ class Shell:
             return 127
 
     async def _statement(self, statement: Statement, streams: Streams) -> int:
-        for pipeline, following in zip_longest(statement.pipelines, statement.pipelines[1:]):
+        for index, pipeline in enumerate(statement.pipelines):
             if pipeline.operator == ("&&" if self.status else "||"):
                 continue
             with self._as_condition(pipeline is not statement.pipelines[-1] or pipeline.is_negated):
                 try:
                     self.status = await self._pipeline(pipeline, streams)
                 except Refused as error:
-                    if following is None or not _ignores_failure(following):
+                    if not _ignores_failure(statement.pipelines[index + 1 :]):
                         raise
                     self.container.warn(f"{error}. The script ignores that failure")
                     self.status = 127
@@ -516,13 +515,15 @@ def _assignment(word: Word) -> re.Match[str] | None:
     return None if word[0].is_quoted else ASSIGNMENT.match(word[0].text)
 
 
-def _ignores_failure(pipeline: Pipeline) -> bool:
-    """Return whether this is `|| true` or `|| echo ...`. Any other fallback may retry forever, or hide the cause."""
-    command = pipeline.commands[0]
-    is_harmless = command.kind == "simple" and any(
-        _literal(word) in ("true", ":", "echo") for word in command.words[:1]
-    )
-    return pipeline.operator == "||" and is_harmless
+def _ignores_failure(following: Sequence[Pipeline]) -> bool:
+    """Return whether a failure leads to `|| true` or `|| echo ...`, as in `a && echo yes || echo no`.
+
+    Any other fallback may retry forever, or hide the cause.
+    """
+    fallback = next((each.commands[0] for each in following if each.operator == "||"), None)
+    if fallback is None or fallback.kind != "simple":
+        return False
+    return any(_literal(word) in ("true", ":", "echo") for word in fallback.words[:1])
 
 
 def _only_checks_port(command: Command) -> bool:

@@ -94,7 +94,11 @@ async def _curl(shell: Shell, words: list[str], streams: Streams) -> int:
     summary = unescaped(given.get("-w", given.get("--write-out", "")))
     if url is None or output not in ("-", "/dev/null") or "%" in summary.replace("%{http_code}", ""):
         raise only(words, "curl -fsS -o /dev/null -w %{http_code} http://HOST:PORT/PATH")
-    request = await _curl_request(shell, words, found, streams)
+    try:
+        request = await _curl_request(shell, words, found, streams)
+    except OSError as error:
+        streams.err(f"curl: (26) the file after @ cannot be read: {error.strerror}\n".encode())
+        return 26
     try:
         response = await _send(shell, url, request, _timeout_s(given, "-m", "--max-time"))
     except OSError as error:

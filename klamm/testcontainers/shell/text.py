@@ -306,7 +306,7 @@ async def _awk(shell: Shell, words: list[str], streams: Streams) -> int:
     given, rest = options(words, "F:")
     program = _AWK_PROGRAM.fullmatch(rest[0]) if rest else None
     separator = given.get("-F", " ").encode()
-    if program is None or not any(program.groups()) or len(separator) != 1:
+    if program is None or not program[0].strip() or len(separator) != 1:
         raise only(words, "awk -F: 'NR>1 {print $1, $2}'")
     comparison, limit, fields = program.groups()
     columns = [int(digit) for digit in re.findall("[0-9]", fields or "$0")]
