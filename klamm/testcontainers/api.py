@@ -121,8 +121,8 @@ class Api:
         name = request.parameters().get("name", "").lstrip("/")
         if reason := self._reason_to_skip(spec, kind):
             container = await self._inventory.create(name, spec, skipping.SKIPPED)
-            container.skip_warning = skipping.warning(spec, reason)
-            warnings = [container.skip_warning]
+            container.skip_reason = reason
+            warnings = [skipping.warning(container, self._inventory.containers.values())]
         elif kind is None:
             return await self._real_containers.create(self._images.engine_for(spec.image), request, spec)
         else:

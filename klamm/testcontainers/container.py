@@ -127,7 +127,7 @@ class Container:
         """The cluster id that a script has given to `kafka-storage format`."""
         self.is_initialized = False
         """Whether the scripts for the first startup have run."""
-        self.skip_warning = ""
+        self.skip_reason = ""
         """Why nothing runs for a skipped service."""
         self.zookeeper = ""
         """The ZooKeeper that the container's broker is configured to use."""
@@ -255,7 +255,7 @@ class Container:
         self._is_polling = False
         self.is_ready = True
         self.open_ports |= self.ports.used
-        self.ports.reject_on_unused()
+        self.ports.reject_on_unused(self.warn)
         self._settled.set()
 
     async def sleep(self, seconds: float) -> None:

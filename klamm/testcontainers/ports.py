@@ -49,6 +49,8 @@ class Ports:
         self._private: dict[int, list[socket.socket]] = {}
         """The sockets to which containers connect in place of a separated port's published ones."""
         self._unused: list[socket.socket] = []
+        self._reported: set[int] = set()
+        """The unused ports about which the user has been warned."""
         self._reservations = Reservations(is_for_test=True)
         self._random: dict[int, int] = {}
         """The random ports on this machine, by the container's port."""
@@ -150,20 +152,31 @@ class Ports:
     def address(self, host: str, port: int) -> tuple[str, int]:
         return look_up(self.addresses(), host, port)
 
-    def reject_on_unused(self) -> None:
+    def reject_on_unused(self, warn: Callable[[str], None]) -> None:
         """Close each connection to a published port on which nothing listens, so that its client does not hang."""
         for port in self.published.keys() - self.used:
             for listening in self._sockets[port]:
-                asyncio.get_running_loop().add_reader(listening, self._reject, port, listening)
+                asyncio.get_running_loop().add_reader(listening, self._reject, port, listening, warn)
                 self._unused.append(listening)
 
-    def _reject(self, port: int, listening: socket.socket) -> None:
+    def _reject(self, port: int, listening: socket.socket, warn: Callable[[str], None]) -> None:
         if port in self.used:  # the container has started another service
             asyncio.get_running_loop().remove_reader(listening)
             return
         with contextlib.suppress(OSError):
             connection, _ = listening.accept()
-            asyncio.get_running_loop().call_later(_REJECT_S, connection.close)
+            asyncio.get_running_loop().call_later(_REJECT_S, self._hang_up, port, connection, warn)
+
+    def _hang_up(self, port: int, connection: socket.socket, warn: Callable[[str], None]) -> None:
+        """Close a connection, and warn if it has sent a request. Libraries probe every published port without one."""
+        with connection, contextlib.suppress(OSError):
+            connection.setblocking(False)
+            if connection.recv(1) and self.used and port not in self._reported:
+                self._reported.add(port)
+                warn(
+                    f"a client has used the published port {port_of(connection)}, but nothing listens on the "
+                    f"container's port {port}. The container listens on {', '.join(map(str, sorted(self.used)))}"
+                )
 
     def close(self) -> None:
         """Stop listening. The reservations last until `release`."""
@@ -174,7 +187,7 @@ class Ports:
                 for listening in sockets:
                     listening.close()
             self._sockets, self._unused, self.used = {}, [], set()
-            self._private, self._separated = {}, set()
+            self._private, self._separated, self._reported = {}, set(), set()
 
     def release(self) -> None:
         self._reservations.release()

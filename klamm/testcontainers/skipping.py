@@ -91,12 +91,14 @@ def stand_in(spec: ContainerSpec) -> ContainerSpec:
     )
 
 
-def warning(spec: ContainerSpec, reason: str) -> str:
+def warning(skipped: Container, containers: Iterable[Container]) -> str:
     """Return the warning for Compose's output. Its beginning must suffice, because a terminal may cut it off."""
-    text = f"skipped, nothing runs for this service: {reason}"
-    if _looks_like_broker(spec):
-        return f"{text}. {_broker_advice(spec)}"
-    return text
+    # Compose creates all containers before it starts one, so the project's broker may still follow.
+    if _is_only_broker(skipped, containers):
+        text = f"cannot run, so the project needs another broker: {skipped.skip_reason}"
+    else:
+        text = f"skipped, nothing runs for this service: {skipped.skip_reason}"
+    return f"{text}. {_broker_advice(skipped.spec)}" if _looks_like_broker(skipped.spec) else text
 
 
 def require_kafka(skipped: Container, containers: Iterable[Container]) -> None:
@@ -104,22 +106,26 @@ def require_kafka(skipped: Container, containers: Iterable[Container]) -> None:
 
     Beside a broker of klamm's, a warning is enough: an application may just share the broker's file of variables.
     """
-    if not _looks_like_broker(skipped.spec):
-        return
+    if _is_only_broker(skipped, containers):
+        service, advice = skipped.spec.labels[COMPOSE_SERVICE], _broker_advice(skipped.spec)
+        raise Refused(f"klamm does not skip {service}, or the project would have no Kafka. {advice}")
+
+
+def _is_only_broker(skipped: Container, containers: Iterable[Container]) -> bool:
     for each in containers:
         is_served = each.kind in ("kafka", "redpanda") and (each.spec.is_server or _starts_broker(each.spec))
         if is_served and each.spec.labels.get(_PROJECT) == skipped.spec.labels.get(_PROJECT):
-            return
-    service = skipped.spec.labels[COMPOSE_SERVICE]
-    raise Refused(f"klamm does not skip {service}, or the project would have no Kafka. {_broker_advice(skipped.spec)}")
+            return False
+    return _looks_like_broker(skipped.spec)
 
 
 async def run(skipped: Container) -> int:
     """Be healthy, unless or until Compose needs the service to complete. A later `up` may add a service that does."""
     assert skipped.health is not None
     # Compose shows the warning only when it creates the container, and `warn` would print it only once.
-    write_line(f"{skipped.spec.labels[COMPOSE_SERVICE]}: {skipped.skip_warning}")
-    skipped.log(f"klamm: {skipped.skip_warning}")
+    text = warning(skipped, skipped.host.containers.values())
+    write_line(f"{skipped.spec.labels[COMPOSE_SERVICE]}: {text}")
+    skipped.log(f"klamm: {text}")
     if not _must_complete(skipped):
         skipped.log("klamm: this service stays up until it is stopped, or until another waits for it to complete")
     skipped.health.add(Probe(now_s(), now_s(), 0, "klamm has skipped this service"))
@@ -161,6 +167,6 @@ def _starts_broker(spec: ContainerSpec) -> bool:
 
 
 def _broker_advice(spec: ContainerSpec) -> str:
-    kind = "redpanda" if "redpanda" in spec.image else "kafka"
+    kind = "redpanda" if "redpanda" in f"{spec.image} {spec.command_line}" else "kafka"
     option = join_command(["--image", f"{repository_of(spec.image)}={kind}"])
     return f"It looks like a broker. If its image works like one that klamm knows, pass `{option}` to klamm"

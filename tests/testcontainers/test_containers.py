@@ -437,6 +437,11 @@ def test_a_fixed_port_in_use_is_an_error_and_an_unused_port_does_not_hang(endpoi
     container = endpoint.run(ports={9999: None})
     with socket.create_connection(("127.0.0.1", port_of(container, 9999)), 60) as client:
         assert client.recv(1) == b""
+    assert b"nothing listens" not in container.logs()  # that was only a probe
+    with socket.create_connection(("127.0.0.1", port_of(container, 9999)), 60) as client:
+        client.sendall(b"?")
+        assert client.recv(1) == b""
+    assert b"nothing listens on the container's port 9999. The container listens on 9092" in container.logs()
 
 
 def test_logs_lists_and_files(endpoint):

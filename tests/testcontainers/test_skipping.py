@@ -92,6 +92,13 @@ def test_a_projects_only_broker_is_not_skipped(endpoint, service, options, is_br
         create("apache/kafka", labels=labels("served"))
     container.start()
     assert (b"looks like a broker" in container.logs()) == is_broker
+    assert b"skipped, nothing runs" in container.logs()
+
+
+def test_a_broker_that_will_be_refused_is_not_called_skipped(endpoint):
+    created = endpoint.docker.api.create_container("shop-broker", "redpanda start", labels=labels("broker"))
+    (warning,) = created["Warnings"]
+    assert (warning.startswith("cannot run"), "--image shop-broker=redpanda" in warning) == (True, True)
 
 
 @pytest.mark.parametrize(
