@@ -17,7 +17,7 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     import argparse
     import ssl
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
     from klamm.client.sasl_login import Login
     from klamm.server.security.tls.stores import StoreSettings
@@ -42,9 +42,13 @@ _LIBRDKAFKA_LINE: Final = (
     r"|(?:ssl\.(?:ca|certificate|key)|https\.ca)\.location)\b.*"
 )
 """The lines with librdkafka's secrets and paths, in which a backslash is no escape."""
-_KEY_PASSWORD_LINE: Final = r"(?m)^[ \t]*ssl\.key\.password\b.*"
-_LIBRDKAFKA_KEY: Final = r"(?m)^[ \t]*ssl\.(?:key\.(?:location|pem)|ca\.location)\b"
-"""The settings that show that `ssl.key.password`, which both clients have, is written for librdkafka."""
+_SHARED_SECRET_LINE: Final = (
+    r"(?m)^[ \t]*(?:ssl\.key(?:store)?\.password|sasl\.oauthbearer\.client\.credentials\.client\.secret)\b.*"
+)
+"""The lines with the secrets that both clients have. Whether they have escapes depends on the rest of the file."""
+_ONLY_LIBRDKAFKA: Final = (
+    "ssl.key.location", "ssl.key.pem", "ssl.ca.location", "ssl.ca.pem", "sasl.mechanisms", "sasl.oauthbearer.method",
+)  # fmt: skip
 _ALIASES: Final = {
     "sasl.oauthbearer.client.credentials.client.id": "sasl.oauthbearer.client.id",
     "sasl.oauthbearer.client.credentials.client.secret": "sasl.oauthbearer.client.secret",
@@ -87,9 +91,14 @@ def command_settings(args: argparse.Namespace) -> Mapping[str, str]:
 
 
 def _without_escapes_for_librdkafka(text: str) -> str:
-    if re.search(_LIBRDKAFKA_KEY, text):
-        text = re.sub(_KEY_PASSWORD_LINE, _with_escaped_backslashes, text)
+    names = re.findall(r"(?m)^[ \t]*([\w.]+)", text)
+    if not _is_for_java(names) and any(name in _ONLY_LIBRDKAFKA for name in names):
+        text = re.sub(_SHARED_SECRET_LINE, _with_escaped_backslashes, text)
     return re.sub(_LIBRDKAFKA_LINE, _with_escaped_backslashes, text)
+
+
+def _is_for_java(names: Iterable[str]) -> bool:
+    return any(name in _ONLY_JAVA or name.startswith("ssl.truststore.") for name in names)
 
 
 def with_provided_values(settings: Mapping[str, str]) -> dict[str, str]:
@@ -139,8 +148,7 @@ def _store_settings(settings: Mapping[str, str]) -> StoreSettings:
     from klamm.server.security.tls.stores import settings_of_client
 
     texts, names = dict(settings), {}
-    has_trust_store = any(name.startswith("ssl.truststore.") for name in settings)
-    if not has_trust_store and settings.keys().isdisjoint(_ONLY_JAVA):
+    if not _is_for_java(settings):
         for key, prefix in _LIBRDKAFKA_PEM.items():
             if key.startswith("ssl.keystore.") and settings.get("ssl.keystore.location"):
                 continue  # both clients read a PKCS#12 file under this name
@@ -149,16 +157,22 @@ def _store_settings(settings: Mapping[str, str]) -> StoreSettings:
             elif text := _pem_files(f"{prefix}.location", settings.get(f"{prefix}.location", "")):
                 texts[key], names[key] = text, f"{prefix}.location"
         _warn_of_unused_tls_settings(texts)
-    elif not has_trust_store:
+    elif not _has_trust_store(settings):
         for name in ("ssl.ca.location", "ssl.ca.pem"):
             if settings.get(name, "") not in ("", "probe"):
                 _warn(f"ignored {name}, because the file has the Java client's settings: set ssl.truststore.location")
-    if not any(name.startswith("ssl.truststore.") for name in texts):
-        for key, (name, value) in _java_trust_store().items():
+    if not _has_trust_store(texts) and (default_store := _java_trust_store()):
+        texts = {name: text for name, text in texts.items() if not name.startswith("ssl.truststore.")}
+        for key, (name, value) in default_store.items():
             texts[key], names[key] = value, f"-D{name} in KAFKA_OPTS"
     if texts.get(_HOST_CHECK) == "none":
         texts[_HOST_CHECK] = ""
     return settings_of_client(texts)._replace(name=lambda key: names.get(key, key))
+
+
+def _has_trust_store(settings: Mapping[str, str]) -> bool:
+    """Return whether the settings name CAs. Templates often have only `ssl.truststore.type`, or an empty location."""
+    return bool(settings.get("ssl.truststore.location") or settings.get("ssl.truststore.certificates"))
 
 
 def _java_trust_store() -> dict[str, tuple[str, str]]:

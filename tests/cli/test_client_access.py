@@ -198,10 +198,20 @@ def test_librdkafkas_aliases_and_its_ca_for_the_issuer(tmp_path: Path) -> None:
     assert options["ssl.truststore.certificates"] == "PEM"
 
 
-@pytest.mark.parametrize(("other", "password"), [("ssl.key.location", "a\\tb"), ("ssl.keystore.location", "a\tb")])
-def test_the_key_password_has_escapes_only_for_java(tmp_path: Path, other: str, password: str) -> None:
-    file = librdkafka_file(tmp_path, {"ssl.key.password": "a\\tb", other: "key"})
-    assert read_settings(file)["ssl.key.password"] == password
+@pytest.mark.parametrize(
+    ("name", "others", "secret"),
+    [
+        ("ssl.key.password", "ssl.key.location", "a\\tb"),
+        ("ssl.key.password", "ssl.keystore.location", "a\tb"),
+        ("ssl.key.password", "ssl.ca.location ssl.truststore.location", "a\tb"),
+        ("ssl.keystore.password", "ssl.keystore.location ssl.ca.location", "a\\tb"),
+        ("sasl.oauthbearer.client.credentials.client.secret", "sasl.oauthbearer.method", "a\\tb"),
+        ("sasl.oauthbearer.client.credentials.client.secret", "sasl.jaas.config", "a\tb"),
+    ],
+)
+def test_a_secret_of_both_clients_has_escapes_only_for_java(tmp_path: Path, name, others, secret) -> None:
+    file = librdkafka_file(tmp_path, {name: "a\\tb", **dict.fromkeys(others.split(), "x")})
+    assert read_settings(file)[name] == secret
 
 
 @pytest.mark.posix("it has no /dev/fd")
@@ -231,6 +241,7 @@ def test_a_java_client_with_a_config_provider_and_the_jvms_trust_store(tmp_path:
         )
         monkeypatch.setenv("KAFKA_OPTS", " ".join(flags))
         settings["sasl.jaas.config"] = settings["sasl.jaas.config"].replace("admin-secret", "${env:SECRET}")
+        settings["ssl.truststore.type"] = store["ssl.truststore.type"]  # that alone names no store
         settings["config.providers"] = "env"
         settings["config.providers.env.class"] = "org.apache.kafka.common.config.provider.EnvVarConfigProvider"
         file = librdkafka_file(tmp_path, settings)
