@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import socket
 import ssl
 import threading
 from argparse import Namespace
@@ -49,6 +50,7 @@ class Relay(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         state.asked.append(self.path)
         state.clients.add(self.client_address)
+        state.connection = self.connection
         state.clock.sleep(state.delay_s)
         if failures := state.failures.get(urlsplit(self.path).path):
             status, content = failures.pop(0), b'{"message": "not now"}'
@@ -154,6 +156,9 @@ def test_a_deletion_is_repeated_only_if_it_was_turned_away(relay):
     with pytest.raises(ProtocolError, match="status 500"):
         client_of(relay.url).ask("/subjects/a", method="DELETE")
     assert relay.failures["/subjects/a"] == [500]
+    relay.failures["/subjects/a"] = [DROP, 500]
+    with pytest.raises(OSError, match="no Schema Registry responds"):
+        client_of(f"{relay.url},{relay.url}").ask("/subjects/a", method="DELETE")
 
 
 @pytest.mark.parametrize(("delay_s", "lookup_count"), [(0.3, 1), (0.001, 10)])
@@ -167,9 +172,18 @@ def test_only_a_nearby_registry_is_asked_again_for_a_known_id(relay, delay_s, lo
     assert (relay.asked.count(f"/schemas/ids/{schema_id}"), len(relay.clients)) == (lookup_count, 1)
 
 
-def test_an_outage_does_not_make_a_registry_seem_distant(relay):
+def test_a_connection_that_was_closed_while_idle_is_no_failure(relay):
+    register(relay, "a", "item")
     client = client_of(relay.url)
-    before, relay.failures["/subjects"] = client.schemas, [DROP] * 4
+    assert client.ask("/subjects") == ["a"]
+    relay.connection.shutdown(socket.SHUT_RDWR)
+    assert client.ask("/subjects/a", method="DELETE") == [1]
+
+
+@pytest.mark.parametrize("failure", [DROP, 503])
+def test_an_outage_does_not_make_a_registry_seem_distant(relay, failure):
+    client = client_of(relay.url)
+    before, relay.failures["/subjects"] = client.schemas, [failure] * 4
     assert client.ask("/subjects") == []
     relay.clock.sleep(1.5)
     assert client.schemas is not before

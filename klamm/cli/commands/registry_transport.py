@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import selectors
 import time
 import weakref
 from collections.abc import Iterable, Mapping, Sequence
@@ -61,6 +62,7 @@ class RegistryTransport:
                 if not (is_repeatable and self._has_responded) or time.monotonic() + pause_s > deadline_s:
                     raise
             else:
+                self._was_down |= response.status >= 500  # as from a proxy, while the registry restarts
                 pause_s = max(pause_s, wanted_pause_s)
                 is_retried = response.status in _RETRIED if is_repeatable else response.status == _TOO_MANY_REQUESTS
                 if not is_retried or time.monotonic() + pause_s > deadline_s:
@@ -73,9 +75,11 @@ class RegistryTransport:
         """Return the first URL's response with its Retry-After in seconds. A URL that fails moves to the end."""
         target, failures = f"{request.path}?{request.query}".removesuffix("?"), []
         for url in list(self._urls):
-            connection = self._connections[url]
+            connection, is_sent = self._connections[url], False
+            _close_if_ended(connection)
             try:
                 connection.request(request.method, url.path + target, request.body or None, headers)
+                is_sent = True
                 response = connection.getresponse()
                 body = response.read()
             except (OSError, http.client.HTTPException) as error:
@@ -83,6 +87,8 @@ class RegistryTransport:
                 reason = (error.strerror or error) if isinstance(error, OSError) else f"invalid HTTP: {error}"
                 failures.append(f"{url}: {reason}")
                 self._urls.append(self._urls.pop(0))
+                if is_sent and request.method == "DELETE":  # it may have taken effect
+                    break
             else:
                 self._has_responded = True
                 retry_after = response.getheader("Retry-After", "")[:9]
@@ -94,6 +100,16 @@ def _connection(url: Url, tls: ssl.SSLContext | None, timeout_s: float) -> http.
     if url.is_https:
         return http.client.HTTPSConnection(url.host, url.port or 443, timeout=timeout_s, context=tls)
     return http.client.HTTPConnection(url.host, url.port or 80, timeout=timeout_s)
+
+
+def _close_if_ended(connection: http.client.HTTPConnection) -> None:
+    """Close an idle connection that the registry has closed, which is no outage. The next request opens it again."""
+    if connection.sock is not None:
+        with selectors.DefaultSelector() as selector:
+            selector.register(connection.sock, selectors.EVENT_READ)
+            has_ended = bool(selector.select(0))
+        if has_ended:
+            connection.close()
 
 
 def _close(connections: Iterable[http.client.HTTPConnection]) -> None:
