@@ -14,8 +14,6 @@ from klamm.tuples import NamedTuple
 
 _STOPS: Final = "stops"
 _WARNS: Final = "warns"
-_HINTS: Final = "hints"
-"""A warning that correct tests are known to get, so that a filter for `KlammWarning` does not make it an error."""
 
 
 class Kind(Enum):
@@ -46,56 +44,47 @@ class Kind(Enum):
     MISSING_PROTECTION = _STOPS, "A setting asks for an authorizer or a policy that klamm cannot run."
 
     # Checks of a test
-    MISTYPED_TOPIC = _WARNS, "A checked topic is missing, and its name is a typo for another."
-    RELATED_TOPIC = _HINTS, "A checked topic is missing or empty, and one with a related name has records."
+    MISTYPED_TOPIC = _STOPS, "A checked topic is missing or empty, and the test evidently means another."
+    UNREAD_INPUT = _STOPS, "Nobody has read the test's input. The control keeps waiting for that."
+    SKIPPED_INPUT = _STOPS, "A group has no lag only because it has started after the test's input."
+    HIDDEN_RECORDS = _STOPS, "Committed records lie behind an open transaction. The control keeps waiting for them."
+    LATE_RECORD = _STOPS, "A record has arrived after `expect`, or provably too late for `max_records` to count it."
+    EARLY_CHECK = _WARNS, "A check of `max_records` may have returned too early."
+    DROPPED_RECORD = (
+        _STOPS,
+        "A share group has run out of delivery attempts for a record, and the test has not noticed.",
+    )
     MISTYPED_NAME = _WARNS, "`events` or `requests` has found nothing for a name that is a typo for another."
-    MISSING_GROUP = _WARNS, "A group has no members only because it does not exist."
     ABSENT_MEMBER = _WARNS, "A static member counts for a wait, although it is not connected."
-    ZERO_MINIMUM = _WARNS, "`wait` has `records=0`, which any topic satisfies, and the topic has records."
-    HIDDEN_RECORDS = _WARNS, "A transaction or a follower holds back records that `max_records` could not count."
-    EARLY_CHECK = _HINTS, "A record has arrived after a check for absence, but was created before it."
-    WRONG_INPUT = _WARNS, "A group has no lag because it reads an empty topic whose name is a typo for another."
-    UNREAD_INPUT = _HINTS, "A group has no lag, but nobody has read what the test has produced."
-    SKIPPED_INPUT = _WARNS, "A group has no lag because it has started at the end, and nobody has read the records."
-    MAYBE_SKIPPED_INPUT = _HINTS, "A group has started at the end, and only another client has read the records."
-    UNASSIGNED_PARTITIONS = _WARNS, "A wait for lag has left out partitions that no consumer of the group has read."
-    DROPPED_RECORD = _HINTS, "A share group has no lag because a record has run out of delivery attempts."
-    ALWAYS_TRUE = _WARNS, "`where` matches every record."
-    BLIND_FILTER = _WARNS, "`where` cannot match some or all of the topic's records."
-    MAYBE_BLIND_FILTER = _HINTS, "An empty result of `where` may come from a mistake in the filter."
+    DOUBTFUL_FILTER = _WARNS, "`where` matches every record, or may have missed one by mistake."
     STALE_RESULT = _WARNS, "A control could not wait for all writes and commits that clients have been told of."
-    PARTIAL_LIST = _WARNS, "`requests` or `settlements` lacks some entries."
-    LOST_BEGINNING = _HINTS, "`events`, or an application's `output`, has lost its beginning."
+    PARTIAL_LIST = _WARNS, "`events`, `settlements`, or an application's `output` lacks some entries."
 
     # Arguments of a control
-    TIME_UNIT = _WARNS, "A time seems to be in seconds instead of milliseconds."
-    DURATION_UNIT = _HINTS, "A duration seems to have another unit, as in `timeout=5000`."
+    TIME_UNIT = _WARNS, "A time or a duration seems to have another unit, as in `timeout=5000`."
     CHANGED_VALUE = _WARNS, "A consumer may get something else than the value or timestamp that `produce` was given."
-    SCHEMA_NOTE = _HINTS, "A schema file refers to a schema that has no file, so klamm has used the registry's."
-    FOREIGN_HANDLE = _HINTS, "A fault rule or a snapshot belongs to another cluster."
+    SCHEMA_NOTE = _WARNS, "A schema file refers to a schema that has no file, so klamm has used the registry's."
+    FOREIGN_HANDLE = _WARNS, "A fault rule or a snapshot belongs to another cluster."
 
     # Failures and fault rules
     UNUSED_RULE = _STOPS, "A test's fault rule was never applied, or its control has failed."
     UNUSED_SHARED_RULE = _WARNS, "A fault rule was never applied, but may be meant for other tests, or to stay unused."
-    CAUGHT_RULE = _HINTS, "A test has caught the error of an unused fault rule."
-    UNNOTICED_CORRUPTION = _HINTS, "A consumer has read past a `corrupt` batch, because it checks no CRC."
+    UNNOTICED_CORRUPTION = _STOPS, "A consumer has read past a `corrupt` batch, because it checks no CRC."
     PARTIAL_EFFECT = _WARNS, "A control has had no effect on a part of the cluster, such as a paused broker."
-    PARTIAL_COMMIT = _WARNS, "`end_transaction` has committed for a producer that is still connected."
-    LOST_REPLICAS = _HINTS, "`pause` or `isolate` leaves a partition without a leader, or too few in-sync replicas."
-    ENDED_FAILURE = _HINTS, "`reset` or `restore` has ended a failure that was set up outside the test."
-    NOT_RECOVERED = _HINTS, "The end of a test could not run its checks, or undo one of its failures."
+    PARTIAL_COMMIT = _STOPS, "`end_transaction` would commit for a producer that is still connected."
+    LOST_REPLICAS = _WARNS, "`pause` or `isolate` leaves a partition without a leader, or too few in-sync replicas."
+    ENDED_FAILURE = _WARNS, "`reset` or `restore` has ended a failure that was set up outside all tests and fixtures."
+    NOT_RECOVERED = _WARNS, "The end of a test could not run its checks, or undo one of its failures."
     UNCLEAN_STOP = _WARNS, "A node did not stop in time, and was killed."
 
     # Applications and test runners
     FAILED_SHUTDOWN = _STOPS, "An application has failed while it was stopped."
     DOUBTFUL_SHUTDOWN = _WARNS, "An application may have failed while it was running or stopping."
-    LEFT_GROUP = _HINTS, "An application has kept running after some consumer had left its group."
-    EARLIER_CRASH = _WARNS, "A test has passed without a shared application, which has crashed in an earlier test."
-    HIDDEN_FAILURE = _WARNS, "A check or a test has failed, but another exception or a skip hides that."
+    EARLIER_CRASH = _STOPS, "A test has passed without a shared application, which has crashed in an earlier test."
+    HIDDEN_FAILURE = _WARNS, "A check or a test has failed, but the test has caught that, or a skip hides it."
 
     def __init__(self, effect: str, meaning: str) -> None:
-        self.effect, self.meaning = effect, meaning
-        self.stops, self.is_hint = effect == _STOPS, effect == _HINTS
+        self.effect, self.meaning, self.stops = effect, meaning, effect == _STOPS
 
     def __str__(self) -> str:
         """Return the name that users write, such as `foreign-schema`."""
@@ -104,8 +93,13 @@ class Kind(Enum):
 
 IN_SEEDS: Final = (Kind.FOREIGN_SCHEMA, Kind.KEY_PLACEMENT, Kind.RETENTION, Kind.UNCHECKED_SCHEMA, Kind.RESEEDING)
 """The kinds that a seed's key `allow` accepts."""
-AT_STARTUP: Final = (*IN_SEEDS, Kind.PUBLIC_PASSWORDS, Kind.MISSING_PROTECTION)
-"""The kinds that the cluster option `allow` accepts."""
+IN_TESTS: Final = (
+    Kind.MISTYPED_TOPIC, Kind.FILTER, Kind.UNREAD_INPUT, Kind.SKIPPED_INPUT, Kind.HIDDEN_RECORDS, Kind.LATE_RECORD,
+    Kind.DROPPED_RECORD, Kind.UNNOTICED_CORRUPTION, Kind.PARTIAL_COMMIT, Kind.EARLIER_CRASH,
+)  # fmt: skip
+"""The kinds that a control or a test can allow. An unused rule has `optional` instead, and a shutdown `stop_status`."""
+AT_STARTUP: Final = (*IN_SEEDS, Kind.PUBLIC_PASSWORDS, Kind.MISSING_PROTECTION, *IN_TESTS)
+"""The kinds that the cluster option `allow` accepts. Those of tests then hold for all tests on that cluster."""
 
 
 class Finding(NamedTuple):
@@ -143,7 +137,8 @@ class Allowed(NamedTuple):
 
     def with_way_out(self, finding: Finding) -> str:
         purpose = "To go on anyway" if finding.kind.stops else "To hide this warning"
-        return f"{finding.text}. {purpose}: {self.syntax.format(finding.kind)}"
+        stop = "" if finding.text.endswith("?") else "."
+        return f"{finding.text}{stop} {purpose}: {self.syntax.format(finding.kind)}"
 
 
 def parse_kinds(names: Iterable[str], possible: Iterable[Kind]) -> frozenset[Kind]:
@@ -154,3 +149,11 @@ def parse_kinds(names: Iterable[str], possible: Iterable[Kind]) -> frozenset[Kin
         if name not in by_name:
             raise ValueError(f"{name!r} is not a kind of finding that can be allowed here: use {', '.join(by_name)}")
     return frozenset(by_name[name] for name in wanted)
+
+
+def in_test(finding: Finding) -> str:
+    """Return a finding's text for a test, with the way out if `allow` is one."""
+    if finding.kind not in IN_TESTS:
+        return finding.text
+    reason, *records = finding.text.split("\n")
+    return "\n".join([Allowed(syntax=AS_ARGUMENT).with_way_out(Finding(finding.kind, reason)), *records])

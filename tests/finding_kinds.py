@@ -1,10 +1,10 @@
-"""Expects a warning by its kind, so that a test does not depend on its wording."""
+"""Expects a finding by its kind, so that a test does not depend on its wording."""
 
 from contextlib import contextmanager
 
 import pytest
 
-from klamm.testing import KlammWarning
+from klamm.testing import ControlError, KlammWarning
 
 
 @contextmanager
@@ -22,3 +22,11 @@ def fails_with(kind, *facts):
     with pytest.raises(KlammWarning) as raised:
         yield
     assert raised.value.kind == str(kind) and all(fact in str(raised.value) for fact in facts), raised.value
+
+
+@contextmanager
+def stops(kind, *facts):
+    """Expect that a finding of this kind fails a control, or the end of a test."""
+    with pytest.raises((AssertionError, ControlError)) as raised:
+        yield
+    assert all(fact in str(raised.value) for fact in (f'allow=["{kind}"]', *facts)), raised.value

@@ -89,6 +89,35 @@ func TestEachConditionCanFail(t *testing.T) {
 	})
 }
 
+// A fatality records the message of t.Fatal, and lets the test go on.
+type fatality struct {
+	testing.TB
+	message string
+}
+
+func (f *fatality) Fatal(parts ...any) { f.message = fmt.Sprint(parts...) }
+
+func TestAnExpectationFailsItsTest(t *testing.T) {
+	t.Parallel()
+	c, ctx := klamm.Start(t, klamm.Options{Topics: []string{"empty"}}), within(t, time.Minute)
+	must(c.Produce(ctx, "bills", klamm.Message{Key: []byte{255}, Value: order{2}}))
+	bill, hasty := klamm.Args{"key": []byte{255}, "value": order{2}}, klamm.ExpectOptions{Timeout: 100 * time.Millisecond}
+	failure := func(topic string, options klamm.ExpectOptions, records ...klamm.Args) string {
+		test := &fatality{TB: t}
+		c.ExpectWith(test, topic, options, records...)
+		return test.message
+	}
+	t.Run("expect.records", func(t *testing.T) { contains(t, failure("bills", klamm.ExpectOptions{}), `"in_cups": 2`) })
+	t.Run("expect.topic", func(t *testing.T) { contains(t, failure("empty", hasty, bill), "0 of 1 expected records") })
+	t.Run("expect.during", func(t *testing.T) { contains(t, failure("empty", hasty), "pass during") })
+	equal(t, string(c.Expect(t, "bills", bill)[0].Value), `{"in_cups": 2}`)
+	held := klamm.ExpectOptions{During: time.Millisecond}
+	contains(t, failure("blils", held), "mistyped-topic")
+	equal(t, failure("blils", klamm.ExpectOptions{During: time.Millisecond, Allow: []string{"mistyped-topic"}}), "")
+	ok(c.Allow(ctx, "mistyped-topic"))
+	equal(t, failure("blils", held), "")
+}
+
 func TestEachRequestFilterCanFail(t *testing.T) {
 	t.Parallel()
 	c, ctx := klamm.Start(t, klamm.Options{Brokers: 2}), within(t, 5*time.Minute)
@@ -117,7 +146,7 @@ func TestAnIncompleteRequestLogIsNotSilent(t *testing.T) {
 		return c.RequestsWith(ctx, klamm.RequestQuery{ClientID: "other"}, complete)
 	}
 	t.Run("requests.complete", func(t *testing.T) { equal(t, status(query(klamm.Required)), 409) })
-	contains(t, standardError(t, func() { must(query(0)) }), "klamm: requests: the list is incomplete")
+	equal(t, status(query(0)), 409)
 	equal(t, standardError(t, func() { must(query(klamm.NotRequired)) }), "")
 }
 

@@ -68,7 +68,7 @@ func isWait(name string, args Args) bool {
 	if name == "records" {
 		return args["where"] != nil || (args["count"] != nil && fmt.Sprint(args["count"]) != "0")
 	}
-	return name == "wait" && fmt.Sprint(args["hits"]) != "0"
+	return name == "expect" || name == "wait" && fmt.Sprint(args["hits"]) != "0"
 }
 
 func timeoutOf(ctx context.Context, control string) time.Duration {
@@ -113,7 +113,7 @@ func (c *Cluster) send(ctx context.Context, name string, args Args, timeout time
 	} else if err != nil {
 		return nil, err
 	}
-	if name == "fault" {
+	if name == "fault" || name == "expect" {
 		c.hasRules.Store(true)
 	} else if name == "node" {
 		c.followRelocation(body)
@@ -268,7 +268,7 @@ func (c *Cluster) WaitForGroup(ctx context.Context, group string, members int) (
 type GroupWaitOptions struct {
 	// DisconnectedOK also counts members that are not connected, such as one that the test has killed.
 	DisconnectedOK bool
-	// MissingOK accepts a group that does not exist as having 0 members, even if its name looks like a typo.
+	// MissingOK accepts a group that has never existed as having 0 members.
 	MissingOK bool
 }
 
@@ -320,7 +320,7 @@ func (c *Cluster) CheckMaxRecordsDuring(ctx context.Context, topic string, recor
 	return c.Control(ctx, "wait", Args{"topic": topic, "max_records": records, "during": duration(during)}, nil)
 }
 
-// Recheck repeats the checks for absence of one topic, or for "" of all, and warns if one has returned too early.
+// Recheck checks again that no record has come after Expect or CheckMaxRecords, in one topic or for "" in all.
 // The end of a test does this too.
 func (c *Cluster) Recheck(ctx context.Context, topic string) (Rechecked, error) {
 	return call[Rechecked](ctx, c, "recheck", Args{"topic": unless(topic, "")})

@@ -81,7 +81,7 @@ func TestControls(t *testing.T) {
 	equal(t, must(c.Clear(ctx, id)), 3)
 	ok(c.ClearAll(ctx))
 
-	equal(t, must(c.WaitForGroup(ctx, "billing", 0)).State, "Dead")
+	equal(t, must(c.WaitForGroupWith(ctx, "billing", 0, klamm.GroupWaitOptions{MissingOK: true})).State, "Dead")
 	equal(t, must(c.Events(ctx, "")), []klamm.Event{})
 	equal(t, status(c.Expel(ctx, "billing", "*")), 404)
 	equal(t, status(c.Rebalance(ctx, "billing")), 404)

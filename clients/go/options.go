@@ -47,7 +47,7 @@ type Options struct {
 	HTTPOrigins   []string    `json:"http_origins,omitempty"`
 	HTTPHosts     []string    `json:"http_hosts,omitempty"`
 
-	// Allow has the kinds of findings that do not stop the startup, such as "public-passwords".
+	// Allow has the kinds of findings that stop neither the startup nor a test, such as "unread-input".
 	Allow []string `json:"allow,omitempty"`
 
 	ReleaseVersion string         `json:"release_version,omitempty"`

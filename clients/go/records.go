@@ -7,6 +7,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"testing"
 	"time"
 	"unicode/utf8"
 )
@@ -227,15 +228,7 @@ func (r DecodedRecord) partition() int { return int(r.Partition) }
 func find[R listed](ctx context.Context, c *Cluster, topic string, query Query, decode any, predicates []func(R) bool) ([]R, error) {
 	args := Args{"topic": topic, "partition": query.Partition, "decode": decode, "count": unless(query.Count, 0)}
 	if query.Where != nil {
-		where := withData(query.Where)
-		if headers, ok := query.Where["headers"].([]Header); ok { // a filter takes headers by name
-			byName := Args{}
-			for _, header := range headers {
-				byName[header.Name] = data(header.Value)
-			}
-			where["headers"] = byName
-		}
-		args["where"] = where
+		args["where"] = filter(query.Where)
 		if types := typesIn(query.Where["key"], query.Where["value"]); types != nil {
 			args["types"] = types
 		}
@@ -256,6 +249,66 @@ func find[R listed](ctx context.Context, c *Cluster, topic string, query Query, 
 		return err
 	})
 	return matching, err
+}
+
+// filter returns the fields that a record must have in the form that klamm reads, which has the headers by name.
+func filter(fields Args) Args {
+	where := withData(fields)
+	if headers, ok := fields["headers"].([]Header); ok {
+		byName := Args{}
+		for _, header := range headers {
+			byName[header.Name] = data(header.Value)
+		}
+		where["headers"] = byName
+	}
+	return where
+}
+
+// ExpectOptions are the options of [Cluster.ExpectWith].
+type ExpectOptions struct {
+	// During watches the topic for this long, instead of waiting until the input is delivered or committed.
+	During time.Duration
+	// Timeout is 10 s by default. During is added to it.
+	Timeout time.Duration
+	// Allow has the kinds of findings that do not fail this call, such as "unread-input".
+	Allow []string
+}
+
+// Expect ends the test with t.Fatal unless the topic has got exactly these records since the test began. Each has the
+// fields to match, as the Where of a [Query]. Without records, it waits until the groups have committed the test's
+// input. The topic is checked once more at the test's end, or before its next Produce or Reset.
+// Expect returns the decoded records in the given order.
+//
+//	cluster.Expect(t, "invoices", klamm.Args{"key": "ann", "value": Invoice{Cents: 700}})
+//	cluster.Expect(t, "orders-dlq")
+func (c *Cluster) Expect(t testing.TB, topic string, records ...Args) []DecodedRecord {
+	t.Helper()
+	return c.ExpectWith(t, topic, ExpectOptions{}, records...)
+}
+
+// ExpectWith is Expect with options.
+func (c *Cluster) ExpectWith(t testing.TB, topic string, options ExpectOptions, records ...Args) []DecodedRecord {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(options.Timeout, controlTimeout)+options.During)
+	defer cancel()
+	filters, parts := []Args{}, []any{}
+	for _, fields := range records {
+		filters, parts = append(filters, filter(fields)), append(parts, fields["key"], fields["value"])
+	}
+	args := Args{"topic": topic, "records": filters, "during": duration(options.During), "allow": options.Allow}
+	if types := typesIn(parts...); types != nil {
+		args["types"] = types
+	}
+	found, err := call[[]DecodedRecord](ctx, c, "expect", args)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return found
+}
+
+// Allow keeps findings of these kinds, such as "unread-input", from failing the rest of the current test.
+func (c *Cluster) Allow(ctx context.Context, kinds ...string) error {
+	return c.Control(ctx, "allow_in_scope", Args{"allow": kinds}, nil)
 }
 
 // readPages reads a topic's new records until enough match. The predicates run in the test, so klamm cannot apply them.

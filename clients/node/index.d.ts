@@ -105,6 +105,8 @@ export type Duration = number | string;
 export interface Timeout {
   /** 10 s by default, but 30 s for `reset` and `createTopic`, and 2 minutes for `endOutage` and `restore`. */
   timeout?: Duration;
+  /** The kinds of findings that do not fail this call, such as "unread-input". */
+  allow?: readonly string[];
 }
 
 /** Each control resolves when its effect holds on all running nodes, or rejects with a `ControlError`. */
@@ -195,7 +197,15 @@ export interface Cluster extends AsyncDisposable {
   wait(condition: { topic: string; partition?: number; records?: number; maxRecords?: number; during?: Duration } & Timeout): Promise<{ topic: string; records: number }>;
   /** Waits until a rule has applied at least so often; once by default. */
   wait(condition: { fault: Fault | number; hits?: number } & Timeout): Promise<RuleState>;
-  /** Repeats the checks for absence, and warns if one has returned too early. The end of a test does this too. */
+  /**
+   * Asserts that a topic has got exactly these records since the test began, and resolves to them in this order.
+   * An empty list waits until the groups have committed the test's input, or with `during` for that long. The topic is
+   * checked once more at the test's end, or before its next `produce` or `reset`. A failure is an `AssertionError`.
+   */
+  expect<Value = unknown>(topic: string, records: readonly RecordFilter[], options?: { during?: Duration } & Timeout): Promise<DecodedRecord<Value>[]>;
+  /** Keeps findings of these kinds, such as "unread-input", from failing the rest of the current test. */
+  allow(...kinds: string[]): Promise<void>;
+  /** Checks again that no record has come after `expect` or `maxRecords`. The end of a test does this too. */
   recheck(topic?: string, options?: Timeout): Promise<{ checks: number; tooEarly: number }>;
   /** The committed records, by partition and offset. */
   records(topic: string, options?: { decode?: false } & RecordQuery<KafkaRecord> & Timeout): Promise<KafkaRecord[]>;

@@ -2,6 +2,7 @@
 // @ts-nocheck: this file is older than the type check.
 "use strict";
 
+const { AssertionError } = require("node:assert");
 const { inspect, types } = require("node:util");
 const { DISPOSE, Supervisor } = require("./lib/applications.js");
 const { ControlError, describe, post } = require("./lib/control-port.js");
@@ -10,7 +11,7 @@ const { ApplicationError } = require("./lib/launches.js");
 const { matchingRecords } = require("./lib/record-waits.js");
 const { failsOnWarnings, warn, warnAndThrow } = require("./lib/warnings.js");
 const { watcherOf } = require("./lib/watcher.js");
-const { camelCase, isObject, toArguments, toRecord, toSpec, typesOf } = require("./lib/wire.js");
+const { camelCase, isObject, toArguments, toData, toRecord, toSpec, typesOf } = require("./lib/wire.js");
 
 const START_MS = 120_000;
 /** The default timeouts in seconds of the controls that have more than 10. */
@@ -72,13 +73,21 @@ class Cluster {
     if (name === "produce" || name === "records") body.types ??= typesOf({ ...args });
     if (name === "restore") this.#idOf(args?.id);
     if (name === "reset" || name === "restore") await watcherOf().resetting();
+    if (name === "expect" && Array.isArray(args.records)) {
+      body.records = toData(args.records, "records");
+      body.types = typesOf({ where: args.records });
+      args.records.forEach((record, index) => warnOfUndefined(record, `records[${index}]`));
+    }
     const scope = watcherOf().scopeId(this);
     const send = async (signal, timeout) => post(url, name, { ...body, ...(timeout && toArguments({ timeout })), scope: await scope }, signal);
     if (name === "records") warnOfUndefined(args.where, "where");
-    const { result, warnings } = await (isWait(name, body) && !guarded ? this.#supervisor.guard(send) : send(guarded)).catch(this.#rethrow);
+    const { result, warnings } = await (isWait(name, body) && !guarded ? this.#supervisor.guard(send) : send(guarded))
+      .catch(this.#rethrow)
+      .catch((error) => Promise.reject(asAssertion(name, error)));
     if (name === "node" && result.bootstrap_servers) this.#followRelocation(result);
     for (const text of body.cursor ? [] : warnings) warn(`klamm: ${text}`);
     if (name === "fault") watcherOf().addedRule(this);
+    if (name === "expect") watcherOf().expected(this);
     const converted = camelCase(result);
     if (name === "snapshot") OWNERS.set(converted, this.clusterId);
     return converted;
@@ -157,6 +166,14 @@ class Cluster {
 
   async requests(api, options) {
     return this.control("requests", { api, ...optionsOf(options) });
+  }
+
+  async expect(topic, records, options) {
+    return (await this.control("expect", { topic, records, ...optionsOf(options) })).map((record) => toRecord(record, "json"));
+  }
+
+  async allow(...kinds) {
+    await this.control("allow_in_scope", { allow: kinds.flat() });
   }
 
   async wait(condition) {
@@ -298,7 +315,13 @@ function warnOfUndefined(filter, path) {
 
 /** Returns whether a control waits for the application. With 0 hits, `wait` only reads the state of a rule. */
 function isWait(name, { count, where, hits }) {
-  return name === "records" ? Boolean(count || where) : name === "wait" && hits !== 0;
+  return name === "records" ? Boolean(count || where) : name === "expect" || (name === "wait" && hits !== 0);
+}
+
+/** Test runners show an unexpected record, a finding that stops, and a timeout of `expect` as a failed assertion. */
+function asAssertion(name, error) {
+  const hasFailed = error instanceof ControlError && (error.status === 417 || (name === "expect" && error.status === 408));
+  return hasFailed ? Object.assign(new AssertionError({ message: error.message }), { status: error.status }) : error;
 }
 
 module.exports = { attach, start, ApplicationError, ControlError };

@@ -6,6 +6,7 @@ import argparse
 import json
 import os
 import re
+import sys
 from collections.abc import Mapping
 from typing import Any, Final
 from urllib.parse import quote
@@ -32,11 +33,13 @@ _EPILOG: Final = """\
 controls:
 {controls}
 
-The result is printed as JSON. Exit status: 0 done, 1 failed or timed out, 2 invalid arguments or no control port.
+The result is printed as JSON, except for a report on a terminal.
+Exit status: 0 done, 1 failed or timed out, 2 invalid arguments or no control port.
 
 examples:
   klamm control reset
   klamm control produce orders key=alice value=tea headers=source=web
+  klamm control expect invoices records='[{{"key": "alice"}}]'
   klamm control wait group=billing lag=0 timeout=30
   klamm control fault lose_response api=Produce topic=orders
   klamm control advance 8d"""
@@ -83,7 +86,9 @@ def run(args: argparse.Namespace) -> int:
     if status == 200:
         if CONTROLS[args.name].deletes and "text" in result:
             report(result["text"])
-        print(text)  # printed as received, so that numbers keep their digits
+        if CONTROLS[args.name].is_for_people and sys.stdout.isatty():
+            text = result["text"] or "klamm has seen nothing to report"
+        print(text)  # JSON is printed as received, so that numbers keep their digits
         return 0
     if result.get("saw") is not None:
         print(json.dumps(result["saw"]))

@@ -16,7 +16,7 @@ from klamm.control.declarations import GroupType, KeptKind, NodeAction, Transact
 from klamm.control.errors import BAD_ARGUMENT, ControlError
 from klamm.control.scopes import Outcome, ScopeKind
 from klamm.control.units import doubt_about_seconds, refusal_of_during
-from klamm.findings import Finding, Kind
+from klamm.findings import IN_TESTS, Finding, Kind, parse_kinds
 from klamm.system.durations import DURATIONS, parse_duration_ms
 
 _INT_MAX: Final = (1 << 63) - 1
@@ -62,10 +62,10 @@ def judge_units(control: str, parameters: Sequence[inspect.Parameter], given: Ma
         if name in given and annotation.startswith(("Timestamp", "Instant")):
             from klamm.schemas.record_json import doubt_about_unit
 
-            doubts.append((Kind.TIME_UNIT, doubt_about_unit(name, given[name])))
+            doubts.append(doubt_about_unit(name, given[name]))
         elif name in given and annotation.startswith("Duration"):
-            doubts.append((Kind.DURATION_UNIT, doubt_about_seconds(name, given[name])))
-    return [Finding(kind, f"{control}: {doubt}") for kind, doubt in doubts if doubt]
+            doubts.append(doubt_about_seconds(name, given[name]))
+    return [Finding(Kind.TIME_UNIT, f"{control}: {doubt}") for doubt in doubts if doubt]
 
 
 def _duration(name: str, value: object) -> int:
@@ -106,6 +106,17 @@ def _kept_kinds(name: str, value: object) -> list[str]:
         raise _refused(name, "a list", value)
     chosen = {_one_of((*get_args(KeptKind), "all"), f"each item of {name}", item) for item in items}
     return [kind for kind in get_args(KeptKind) if kind in chosen or "all" in chosen]
+
+
+def allowed_kinds(value: object) -> frozenset[Kind]:
+    """Convert the argument `allow`, which every control takes. Raises ControlError."""
+    names = [value] if isinstance(value, str) else value
+    if not isinstance(names, list | tuple | set | frozenset) or not all(isinstance(each, str) for each in names):
+        raise _refused("allow", 'a list such as ["unread-input"]', value)
+    try:
+        return parse_kinds(names, IN_TESTS)
+    except ValueError as error:
+        raise ControlError(BAD_ARGUMENT, f"allow: {error}") from None
 
 
 def _settings(name: str, value: object) -> dict[str, str]:
@@ -164,6 +175,12 @@ def _record_filter(name: str, value: object) -> object:
         raise ControlError(BAD_ARGUMENT, f"{name}: {error}") from None
 
 
+def _record_filters(name: str, value: object) -> list[object]:
+    if isinstance(value, Mapping):
+        raise _refused(name, 'a list with one mapping for each record, such as [{"key": "a"}]', value)
+    return [_record_filter(f"item {number} of {name}", each) for number, each in enumerate(_items(name, value), 1)]
+
+
 def _timestamp(name: str, value: object, others: str = "whole milliseconds since the epoch") -> int:
     from klamm.schemas.record_json import time_ms
 
@@ -220,6 +237,7 @@ CONVERTERS: Final[Mapping[str, Callable[[str, object], object]]] = {
     "Iterable[RecordFields]": _items,
     "RecordHeaders": _headers,
     "RecordFilter": _record_filter,
+    "Iterable[RecordPattern]": _record_filters,
     "SchemaChoice": _schema_choice,
     "Timestamp": _timestamp,
     "Instant": _instant,

@@ -63,7 +63,7 @@ class ControlledCluster(ControlledNodes):
 
     def __init__(self, nodes: Iterable[ControlledNode], clock: Clock) -> None:
         super().__init__(nodes, clock)
-        self.scopes = Scopes()
+        self.scopes, self.created_ms = Scopes(), clock.time_ms()
         self.exclusive = asyncio.Lock()
         self.on_reset: dict[Hashable, Callable[[ControlCall], Awaitable[None]]] = {}
         """Callbacks with which controls undo their own effects. A reset runs them first."""
@@ -124,6 +124,10 @@ class ControlCall:
         self.silence = "the nodes did not respond"
         """The reason for a timeout if nothing is `missing`."""
         self.findings: list[Finding] = []
+        self.afterwards: list[tuple[str, Mapping[str, Any]]] = []
+        """The controls to run when this one has succeeded, with their arguments."""
+        self.own_allowed: frozenset[Kind] = frozenset()
+        """The kinds in the call's argument `allow`."""
         self.stands_for_timeout = False
         """Whether the call only reports that a wait in the test's own process has timed out."""
         self.hard_limit: asyncio.Timeout | None = None
@@ -134,6 +138,16 @@ class ControlCall:
         from klamm.findings import Finding  # startup does not need it
 
         self.findings.append(Finding(kind, text))
+
+    @property
+    def allowed(self) -> frozenset[Kind]:
+        """The kinds that the call, its test or its cluster allows."""
+        return self.own_allowed | self.scope.allowed
+
+    @property
+    def remaining_findings(self) -> list[Finding]:
+        """The findings that are not allowed, each once."""
+        return [each for each in dict.fromkeys(self.findings) if each.kind not in self.allowed]
 
     def lengthen_default_timeout(self, time_s: float) -> None:
         """Add to the timeout for an unusually large task, unless the user has chosen the timeout."""

@@ -52,8 +52,12 @@ RecordFields: TypeAlias = Mapping[str, Any]
 """A record with the fields of `klamm produce --json`, such as `{"key": "a", "value": {"cents": 350}}`."""
 RecordHeaders: TypeAlias = Mapping[str, RecordData] | Sequence[tuple[str, RecordData]]
 """Headers by name, or as (name, value) pairs if a name is repeated."""
-RecordFilter: TypeAlias = RecordFields | Callable[[Any], object]
-"""The fields that a record must have, such as `{"value": {"status": "paid"}}`, or a function that gets the record."""
+RecordPattern: TypeAlias = Mapping[str, Any]
+"""The fields that a record must have, such as `{"value": {"status": "paid"}}`. It may have others too."""
+RecordFilter: TypeAlias = RecordPattern | Callable[[Any], object]
+"""A `RecordPattern`, or a function that gets the record."""
+Kinds: TypeAlias = Collection[str]
+"""The kinds of findings that do not fail a call, such as `["unread-input"]`. A failure names its kind."""
 SchemaChoice: TypeAlias = str | int | Mapping[str, str | int] | os.PathLike[str]
 """A registered schema: "latest", a subject, an id, or a selector such as `{"subject": "shop", "version": 2}`."""
 Timestamp: TypeAlias = "int | str | datetime"
@@ -128,7 +132,7 @@ class Declaration(NamedTuple):
     module: str
     """The module in `klamm.control` that implements it, with a coroutine of the same name.
 
-    That coroutine gets a `ControlCall`, and all arguments except `timeout` by keyword, checked and with their defaults.
+    That coroutine gets a `ControlCall`, and its `parameters` by keyword, checked and with their defaults.
     """
     first: str = ""
     """The argument that needs no name on a command line, as in `klamm control compact orders`."""
@@ -145,6 +149,8 @@ class Declaration(NamedTuple):
     """For a control that can wait for the application: returns whether a call with these arguments does."""
     is_explained: bool = False
     """Whether the report looks for the cause of its failure."""
+    is_for_people: bool = False
+    """Whether its `text` has the whole result, and so is all that `klamm control` prints on a terminal."""
     works_in_forks: bool = False
     flags: tuple[str, ...] = ()
     """The boolean arguments that only `Cluster` and the packages pass. The implementation explains them."""
@@ -172,8 +178,8 @@ class Declaration(NamedTuple):
 
     @property
     def parameters(self) -> list[inspect.Parameter]:
-        """The control's own parameters: all except `self` and `timeout`."""
-        return [each for name, each in _parameters_of(self.method).items() if name != "timeout"]
+        """The control's own parameters: all except `self`, `allow` and `timeout`."""
+        return [each for name, each in _parameters_of(self.method).items() if name not in ("allow", "timeout")]
 
 
 @cache
@@ -224,8 +230,10 @@ class Controls(ABC, Generic[FaultHandle]):
     raises `ControlError`. If it times out, that error is also a `TimeoutError`, and its message says what the control
     was waiting for.
 
-    A control that succeeds, but may not have checked what the test means, warns with `KlammWarning`. Over HTTP, the
-    response then has the header `Klamm-Warnings` with a JSON array of strings, which a client should print.
+    A control also fails if klamm has evidence that the test would pass by mistake. The message then names the kind of
+    finding, which `allow` can list. A control that only may not have checked what the test means warns with
+    `KlammWarning`. Over HTTP, the response then has the header `Klamm-Warnings` with a JSON array of strings, which a
+    client should print.
     """
 
     @abstractmethod
@@ -241,7 +249,12 @@ class Controls(ABC, Generic[FaultHandle]):
         works_in_forks=True,
     )
     def reset(
-        self, *, keep: Keep | None = None, keep_topics: bool = False, timeout: Duration | None = 30
+        self,
+        *,
+        keep: Keep | None = None,
+        keep_topics: bool = False,
+        allow: Kinds | None = None,
+        timeout: Duration | None = 30,
     ) -> results.Deletion:
         """Delete all topics, groups and schemas, and create the declared topics and records again.
 
@@ -386,12 +399,12 @@ class Controls(ABC, Generic[FaultHandle]):
 
     @control("topic_data.transactions", "transactional_id", is_cancellable=False, effect=Effect.END_TRANSACTION)
     def end_transaction(
-        self, transactional_id: str, *, commit: bool = True, timeout: Duration | None = None
+        self, transactional_id: str, *, commit: bool = True, allow: Kinds | None = None, timeout: Duration | None = None
     ) -> results.EndedTransaction:
         """Commit or abort an open transaction, such as one of `produce` or of a killed application.
 
         The producer is fenced, as after a transaction timeout. A commit publishes whatever the transaction contains so
-        far, so it warns if the producer is still connected.
+        far, so it is refused while the producer is still connected.
 
         Args:
             transactional_id: The producer's transactional id. For `produce`, it is in the result.
@@ -434,6 +447,36 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
+    @control("expecting.steps", "topic", listing="after", awaits=lambda _: True, is_explained=True)
+    def expect(
+        self,
+        topic: str,
+        records: Iterable[RecordPattern],
+        *,
+        during: Duration | None = None,
+        allow: Kinds | None = None,
+        timeout: Duration | None = None,
+    ) -> list[DecodedRecord]:
+        """Assert that a topic has got exactly these records since the test began.
+
+        This waits for the records, and fails at once at any other. An empty list waits until the groups have committed
+        the test's input. The topic is checked once more at the test's end, or before its next `produce` or `reset`.
+        In Python, a failure is an `AssertionError`. The result has the decoded records, in the order of the list.
+
+        Args:
+            topic: The topic's name.
+            records: The fields of each committed record, as in the `where` of `records`. Records with the same key
+                must come in this order, and others in any. Declared records do not count.
+            during: Watch the topic for this long, instead of waiting until the input is delivered or committed. This
+                time is added to the `timeout`.
+
+        Example:
+            ```python
+            cluster.expect("invoices", [{"key": "ann", "value": {"cents": 700}}])
+            cluster.expect("orders-dlq", [])
+            ```
+        """
+
     @overload
     def wait(
         self,
@@ -443,6 +486,7 @@ class Controls(ABC, Generic[FaultHandle]):
         topic: str | None = None,
         disconnected_ok: bool = False,
         missing_ok: bool = False,
+        allow: Kinds | None = None,
         timeout: Duration | None = None,
     ) -> results.GroupState: ...
 
@@ -454,6 +498,7 @@ class Controls(ABC, Generic[FaultHandle]):
         lag: int,
         topic: str | None = None,
         partition: int | None = None,
+        allow: Kinds | None = None,
         timeout: Duration | None = None,
     ) -> results.GroupLag: ...
 
@@ -466,17 +511,28 @@ class Controls(ABC, Generic[FaultHandle]):
         records: int | None = None,
         max_records: int | None = None,
         during: Duration | None = None,
+        allow: Kinds | None = None,
         timeout: Duration | None = None,
     ) -> results.RecordCount: ...
 
     @overload
     def wait(
-        self, *, in_sync: Literal[True], topic: str | None = None, timeout: Duration | None = None
+        self,
+        *,
+        in_sync: Literal[True],
+        topic: str | None = None,
+        allow: Kinds | None = None,
+        timeout: Duration | None = None,
     ) -> results.InSync: ...
 
     @overload
     def wait(
-        self, *, fault: FaultHandle | int, hits: int | None = None, timeout: Duration | None = None
+        self,
+        *,
+        fault: FaultHandle | int,
+        hits: int | None = None,
+        allow: Kinds | None = None,
+        timeout: Duration | None = None,
     ) -> results.RuleState: ...
 
     @control("waiting.waits", listing="after", awaits=_awaits_state, is_explained=True, flags=("excuses",))
@@ -496,6 +552,7 @@ class Controls(ABC, Generic[FaultHandle]):
         missing_ok: bool = False,
         during: Duration | None = None,
         in_sync: bool = False,
+        allow: Kinds | None = None,
         timeout: Duration | None = None,
     ) -> results.GroupState | results.GroupLag | results.RecordCount | results.InSync | results.RuleState:
         """Wait for a group, a topic's records, in-sync replicas, or a fault rule.
@@ -514,7 +571,7 @@ class Controls(ABC, Generic[FaultHandle]):
             fault: Wait until this fault rule has been applied.
             hits: The minimum number of times that `fault` has been applied. The default is 1.
             disconnected_ok: Also count members that are not connected, such as one that the test has killed.
-            missing_ok: With `members=0`, accept a group that does not exist, even if its name looks like a typo.
+            missing_ok: With `members=0`, accept a group that has never existed.
             during: Keep checking `max_records` for this long, for an application that may write later. This time is
                 added to the `timeout`.
             in_sync: Wait until all replicas of all partitions are in sync, for example after a broker has come back.
@@ -531,10 +588,9 @@ class Controls(ABC, Generic[FaultHandle]):
 
     @control("topic_data.absence", "topic", listing="never")
     def recheck(self, topic: str | None = None, *, timeout: Duration | None = None) -> results.Rechecked:
-        """Repeat the checks for absence, and warn if one has returned too early.
+        """Check again that no record has arrived after an `expect`, or after a `wait` with `max_records`.
 
-        These checks are a `wait` with `max_records`, and a `records` that has found nothing. The end of a test, `reset`
-        and `restore` do this too, so only a test without a scope needs to call it.
+        The end of a test, `reset` and `restore` do this too, so only a test without a scope needs to call it.
 
         Args:
             topic: Repeat only the checks of this topic.
@@ -554,6 +610,7 @@ class Controls(ABC, Generic[FaultHandle]):
         decode: Literal[False] = False,
         count: int | None = None,
         where: RecordFields | Callable[[results.Record], object] | None = None,
+        allow: Kinds | None = None,
         timeout: Duration | None = None,
     ) -> list[results.Record]: ...
 
@@ -566,6 +623,7 @@ class Controls(ABC, Generic[FaultHandle]):
         decode: Literal[True, "json"],
         count: int | None = None,
         where: RecordFields | Callable[[DecodedRecord], object] | None = None,
+        allow: Kinds | None = None,
         timeout: Duration | None = None,
     ) -> list[DecodedRecord]: ...
 
@@ -585,6 +643,7 @@ class Controls(ABC, Generic[FaultHandle]):
         decode: Decoding = False,
         count: int | None = None,
         where: RecordFilter | None = None,
+        allow: Kinds | None = None,
         timeout: Duration | None = None,
     ) -> list[results.Record] | list[DecodedRecord]:
         """List the committed records of a topic, ordered by partition and offset.
@@ -663,8 +722,8 @@ class Controls(ABC, Generic[FaultHandle]):
             client_id: List only the requests with this client id or pattern.
             node: List only the requests to this broker.
             since: Omit the requests that arrived before this time, such as the `time` of another request.
-            complete: What to do if requests that may have matched were evicted from the log. True fails, false accepts
-                the shorter list, and the default is to warn.
+            complete: What to do if requests that may have matched were evicted from the log. True fails, and false
+                accepts the shorter list. The default is to fail if they may be from the current test.
 
         Example:
             ```python
@@ -694,7 +753,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("reporting.report", listing="never", flags=("hides_hits",))
+    @control("reporting.report", listing="never", is_for_people=True, flags=("hides_hits",))
     def report(self, since: Instant | None = None, *, timeout: Duration | None = None) -> results.Report:
         """Explain a failed test: likely causes, a timeline, the topics and groups, and the requests with errors.
 
@@ -711,7 +770,7 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("tracking.timeline", "text", listing="never")
+    @control("tracking.timeline", "text", listing="never", flags=("is_timeout",))
     def note(
         self,
         text: str,
@@ -761,7 +820,9 @@ class Controls(ABC, Generic[FaultHandle]):
         """
 
     @control("disruptions.faults", "id", is_cancellable=False, effect=Effect.UNDO, flags=("is_judged",))
-    def clear(self, id: FaultHandle | int | None = None, *, timeout: Duration | None = None) -> results.ClearedRules:
+    def clear(
+        self, id: FaultHandle | int | None = None, *, allow: Kinds | None = None, timeout: Duration | None = None
+    ) -> results.ClearedRules:
         """Remove fault rules, and release the requests that they hold or delay.
 
         Args:
@@ -1010,7 +1071,9 @@ class Controls(ABC, Generic[FaultHandle]):
         effect=Effect.RESTORE,
         kafka_lacks="its state cannot be put back",
     )
-    def restore(self, id: results.SnapshotId | int, *, timeout: Duration | None = 120) -> results.Restored:
+    def restore(
+        self, id: results.SnapshotId | int, *, allow: Kinds | None = None, timeout: Duration | None = 120
+    ) -> results.Restored:
         """Return to a snapshot, and delete everything that was written since.
 
         Clients can stay connected. A snapshot can be restored any number of times.

@@ -79,6 +79,14 @@ class Reads(NamedTuple):
 
         return self._replace(deliveries=list(filter(is_own, self.deliveries)))
 
+    def maybe_of_group(self, group_id: str) -> Reads:
+        """Like `of_group`, but also keep the fetches that a client of this group has sent on another's connection.
+
+        Sarama can run several groups on one connection. Use this if a missing delivery fails a test.
+        """
+        rows = [each if each.group == group_id else each._replace(group=None) for each in self.deliveries]
+        return self._replace(deliveries=rows).of_group(group_id)
+
     def of_current_topics(self, topic_ids: Mapping[str, bytes]) -> Reads:
         """Empty the rows of deleted topics, because a new topic of that name begins at offset 0 again.
 

@@ -7,15 +7,25 @@ import contextlib
 import importlib
 import inspect
 from collections.abc import Awaitable, Callable, Mapping
-from functools import cache, partial
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from klamm.control.arguments import checked_arguments, duration_ms, judge_units, whole_number
+from klamm.control.arguments import allowed_kinds, checked_arguments, duration_ms, judge_units, whole_number
 from klamm.control.declarations import CONTROLS, Declaration, Effect, RuleKeys
-from klamm.control.errors import CONFLICT, NOT_FOUND, TIMED_OUT, ControlError, ControlTimeoutError, Warned
+from klamm.control.errors import (
+    CONFLICT,
+    NOT_FOUND,
+    TIMED_OUT,
+    UNEXPECTED,
+    ControlError,
+    ControlTimeoutError,
+    ExpectationError,
+    Warned,
+)
 from klamm.control.runner_declarations import RUNNER_CONTROLS
-from klamm.control.tracking.ledger import begin_again
+from klamm.control.tracking.ledger import Ledger, begin_again
 from klamm.control.tracking.timeline import Timeline, add_control
+from klamm.findings import in_test
 from klamm.kproto.errors import KafkaError
 
 if TYPE_CHECKING:
@@ -60,7 +70,7 @@ def describe(name: str) -> dict[str, Any]:
 async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[str, Any]) -> Any:
     """Run a control, and return its result. An argument that is None gets its default. Raises ControlError.
 
-    Every control takes `timeout`, `scope` and `cluster_id`. If `cluster_id` is given and is not this cluster's id, the
+    Every control takes `timeout`, `allow`, `scope` and `cluster_id`. If `cluster_id` is not this cluster's id, the
     control is refused. A finding that stops fails the control. With other findings, the result is wrapped in `Warned`.
     """
     control = declaration_of(name)
@@ -81,10 +91,12 @@ async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[
         add_control(call, control, given)
     try:
         result = await _within_deadline(
-            call, name, _perform(call, control, partial(function, **checked)), is_wait=bool(control.awaits)
+            call, name, _perform(call, control, function, checked), is_wait=bool(control.awaits)
         )
-        if stopping := [each.text for each in call.findings if each.kind.stops]:
-            raise ControlError(CONFLICT, "\n".join(stopping))
+        for following in call.afterwards:
+            await run_control(cluster, *following)
+        if stopping := [in_test(each) for each in call.remaining_findings if each.kind.stops]:
+            raise ExpectationError(UNEXPECTED, "\n".join(stopping))
     except ControlError as error:
         if is_listed_after or control.listing in ("before", "if it fails"):
             add_control(call, control, given, error, began_ms)
@@ -95,7 +107,7 @@ async def run_control(cluster: ControlledCluster, name: str, arguments: Mapping[
         add_control(call, control, given)
     if call.stands_for_timeout:
         await _remember_failure(cluster, began_ms)
-    return Warned(result, list(dict.fromkeys(call.findings))) if call.findings else result
+    return Warned(result, findings) if (findings := call.remaining_findings) else result
 
 
 async def run_unlisted(cluster: ControlledCluster, function: Implementation, arguments: Mapping[str, Any]) -> Warned:
@@ -106,30 +118,40 @@ async def run_unlisted(cluster: ControlledCluster, function: Implementation, arg
     given = dict(arguments)
     call = _new_call(cluster, given, TIMEOUT_S * cluster.slowness)
     result = await _within_deadline(call, function.__name__, function(call, **given))
-    return Warned(result, list(dict.fromkeys(call.findings)))
+    return Warned(result, call.remaining_findings)
 
 
 def _new_call(cluster: ControlledCluster, given: dict[str, Any], default_s: float) -> ControlCall:
-    """Take `timeout` and `scope` out of a call's arguments. Raises ControlError."""
+    """Take `timeout`, `allow` and `scope` out of a call's arguments. Raises ControlError."""
     timeout, scope_id = given.pop("timeout", None), given.pop("scope", None)
     call = cluster.new_call(default_s if timeout is None else duration_ms("timeout", timeout) / 1000)
     call.has_default_timeout = timeout is None
+    call.own_allowed = allowed_kinds(given.pop("allow", ()))
     if scope_id is not None:
         call.scope = cluster.scopes.find(whole_number("scope", scope_id))
     return call
 
 
-async def _perform(call: ControlCall, control: Declaration, function: Callable[[ControlCall], Awaitable[Any]]) -> Any:
+async def _perform(
+    call: ControlCall, control: Declaration, function: Implementation, arguments: Mapping[str, Any]
+) -> Any:
+    """Run a control between the steps that keep the tests' checks and starts in line with its effect."""
     cluster = call.cluster
     async with cluster.exclusive if control.is_exclusive else contextlib.nullcontext():
-        if control.rolls_back and any(scope.checks for scope in cluster.scopes.open.values()):
-            from klamm.control.topic_data.absence import recheck_before_reset
+        if any(scope.has_checks for scope in cluster.scopes.open.values()):
+            from klamm.control.topic_data.absence import recheck_before
 
-            await recheck_before_reset(call)
-        result = await function(call)
+            await recheck_before(call, control)
+        if control.effect is Effect.SNAPSHOT:
+            from klamm.control.tracking.log_ends import current_ends
+
+            ends = await current_ends(call)
+        result = await function(call, **arguments)
+        if control.effect is Effect.SNAPSHOT:
+            cluster.singleton(Ledger).snapshot_ends[result["id"]] = ends
         if control.rolls_back:
             cluster.singleton(Timeline).ended.clear()
-            begin_again(cluster)
+            begin_again(cluster, result["deleted"].get("groups", ()), arguments.get("id"))
         return result
 
 

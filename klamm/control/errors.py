@@ -14,6 +14,8 @@ NOT_FOUND: Final = 404
 TIMED_OUT: Final = 408
 CONFLICT: Final = 409
 """The HTTP status for a control that the cluster's current state or configuration does not allow."""
+UNEXPECTED: Final = 417
+"""The HTTP status for a failed assertion: an unexpected record, or a finding that stops."""
 NOT_OFFERED: Final = 501
 """The HTTP status for a control that the cluster's engine, Apache Kafka, does not support."""
 WARNINGS_HEADER: Final = "Klamm-Warnings"
@@ -24,7 +26,7 @@ class KlammWarning(UserWarning):
     """A test may be passing without having checked what it means to, and klamm cannot tell.
 
     The warning becomes an error only with a filter that names this class, not with a general one such as `-W error`.
-    A hint, which a correct test can get too, is only shown even then. `KLAMM_FAIL_ON_WARNINGS=1` makes both errors.
+    `KLAMM_FAIL_ON_WARNINGS=1` does the same.
 
     Example:
         ```python
@@ -33,7 +35,7 @@ class KlammWarning(UserWarning):
     """
 
     kind = ""
-    """The kind of finding, such as "unread-input"."""
+    """The kind of finding, such as "stale-result"."""
 
 
 class Warned(NamedTuple):
@@ -75,6 +77,14 @@ class ControlTimeoutError(ControlError, TimeoutError):
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (self.status, self.message, self.saw)  # OSError would pickle other attributes
+
+
+class ExpectationError(ControlError, AssertionError):
+    """`expect` has failed, or klamm has evidence that a check would pass by mistake. It is an `AssertionError` too."""
+
+    def __init__(self, status: int, message: str, saw: Any = None, *, prefix: str = "", details: str = "") -> None:
+        super().__init__(status, "\n".join(filter(None, [message, details])), saw, prefix=prefix)
+        self.reason = message
 
 
 class NotYet(Exception):

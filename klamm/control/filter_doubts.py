@@ -21,13 +21,13 @@ def doubt_about_misses(
     """Return why a filter may have missed some of a topic's `total` records. `facts` is None if it has found some."""
     # Once the filter has found records, their format is the topic's, and data of another kind hardly hides one more.
     if blind.undecoded and (blind.has_structured or facts is not None):
-        return Finding(Kind.BLIND_FILTER, _skipped(where, topic, total, blind))
+        return Finding(Kind.DOUBTFUL_FILTER, _skipped(where, topic, total, blind))
     if facts is None:
         return None
     doubts = [*_of_schemas(topic, blind, facts), *_of_terms(topic, facts)]
     if unit := doubt_about_unit("the timestamp of where", where.get("timestamp")):
-        doubts.append(Finding(Kind.BLIND_FILTER if total else Kind.MAYBE_BLIND_FILTER, unit))
-    return min(doubts, key=lambda doubt: doubt.kind.is_hint, default=None)
+        doubts.append(Finding(Kind.DOUBTFUL_FILTER, unit))
+    return max(doubts, key=lambda doubt: doubt.kind.stops, default=None)
 
 
 def _skipped(where: Mapping[str, Any], topic: str, total: int, blind: BlindSpots) -> str:
@@ -46,10 +46,10 @@ def _of_schemas(topic: str, blind: BlindSpots, facts: FilterFacts) -> Iterator[F
         if misfit and not schemas.has_other_fit:
             # A serializer registers an event type when it first writes one, so an absent type can lack its schema.
             text = f"where cannot match any record, because it fits no record in {topic}: {misfit}"
-            yield Finding(Kind.MAYBE_BLIND_FILTER if schemas.has_event_types else Kind.BLIND_FILTER, text)
+            yield Finding(Kind.DOUBTFUL_FILTER if schemas.has_event_types else Kind.FILTER, text)
     for schemas in facts.schemas.values():
         if schemas.refusal:
-            yield Finding(Kind.MAYBE_BLIND_FILTER, f"where fits no schema of {topic}: {schemas.refusal}")
+            yield Finding(Kind.DOUBTFUL_FILTER, f"where fits no schema of {topic}: {schemas.refusal}")
 
 
 def _of_terms(topic: str, facts: FilterFacts) -> Iterator[Finding]:
@@ -59,7 +59,10 @@ def _of_terms(topic: str, facts: FilterFacts) -> Iterator[Finding]:
             continue
         in_schemas = facts.schemas.get(term.sought.part, SchemaFacts()).words
         if diagnosis.cause is not Cause.SIMILAR_NAME or term.sought.route[diagnosis.depth] not in in_schemas:
-            yield Finding(Kind.MAYBE_BLIND_FILTER, f"where asks for {_explained(topic, term.sought, diagnosis)}")
+            # A correct test can rule out a similar value, or a field that the records have only one level deeper.
+            is_typo = diagnosis.cause is Cause.SIMILAR_NAME and "." not in diagnosis.meant
+            kind = Kind.FILTER if is_typo else Kind.DOUBTFUL_FILTER
+            yield Finding(kind, f"where asks for {_explained(topic, term.sought, diagnosis)}")
 
 
 def _explained(topic: str, sought: Sought, diagnosis: Diagnosis) -> str:

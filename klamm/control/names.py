@@ -61,6 +61,15 @@ def are_same_dead_letters(name: str, other: str) -> bool:
     return _DEAD_LETTERS in words and sorted(words) == sorted(other_words)
 
 
+def is_for_dead_letters(name: str) -> bool:
+    return _DEAD_LETTERS in _words(name)
+
+
+def is_for_retries(name: str) -> bool:
+    """Return whether a name is like "orders-retry" or "orders-retry-1000"."""
+    return "retry" in _words(name)[1:]
+
+
 def _words(name: str) -> list[str]:
     """Split a name at its separators and capitals. All terms for dead letters become one word."""
     spaced = re.sub(r"[-_. ]+|(?<=[a-z])(?=[A-Z])", " ", name).lower()

@@ -20,7 +20,10 @@ Output: TypeAlias = str
 def begin_scope(
     *, kind: ScopeKind = "test", from_startup: bool = False, timeout: Duration | None = None
 ) -> results.ScopeId:
-    """Begin a test or a fixture, within the scope of this call. With `from_startup`, it owns the startup rules."""
+    """Begin a test or a fixture, within the scope of this call. With `from_startup`, it owns the startup rules.
+
+    The `allow` of this call holds for all calls through the new scope, and for its end.
+    """
 
 
 def end_scope(
@@ -31,6 +34,10 @@ def end_scope(
     timeout: Duration | None = None,
 ) -> results.EndedScope:
     """End the scope of this call: undo its failures, judge its rules, and repeat its checks."""
+
+
+def allow_in_scope(*, timeout: Duration | None = None) -> results.ScopeId:
+    """Let the `allow` of this call hold for the rest of its scope, which a package has begun before the test's code."""
 
 
 def report_scope(*, timeout: Duration | None = None) -> results.Report:
@@ -55,6 +62,7 @@ RUNNER_CONTROLS: Final = {
     for each in (
         Declaration(begin_scope, "scope_controls", listing="never"),
         Declaration(end_scope, "scope_controls", listing="never", is_cancellable=False),
+        Declaration(allow_in_scope, "scope_controls", listing="never"),
         Declaration(report_scope, "scope_controls", listing="never"),
         Declaration(judge_shutdown, "shutdowns", listing="never"),
     )

@@ -13,7 +13,9 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.control.disruptions.recovery import recover_scope
 from klamm.control.errors import BAD_ARGUMENT, ControlError
-from klamm.findings import Kind
+from klamm.control.tracking.ledger import take_checks
+from klamm.control.tracking.log_ends import current_ends
+from klamm.findings import Kind, in_test
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
 
@@ -32,6 +34,12 @@ async def begin_scope(
 ) -> results.ScopeId:
     cluster, clock = call.cluster, call.cluster.clock
     scope = cluster.scopes.begin(kind, call.scope.heir, 0 if from_startup else clock.time_ms())
+    scope.allowed = call.allowed
+    if not from_startup:
+        scope.starts = await current_ends(call)
+    for each in cluster.scopes.open.values() if kind == "test" else ():
+        if each.kind == "run":  # what was expected outside a test must not fail this one
+            take_checks(each, lambda check: check.is_exact)
     if from_startup and owns_startup_rules and _has_rules(call):
         from klamm.control.disruptions.rule_checks import take_startup_rules
 
@@ -43,6 +51,13 @@ async def begin_scope(
         clock.call_later(1, partial(pause.resolve, None))
         await pause
     return {"scope": scope.id}
+
+
+async def allow_in_scope(call: ControlCall) -> results.ScopeId:
+    for scope in call.cluster.scopes.open.values():
+        if scope.is_within(call.scope):
+            scope.allowed |= call.own_allowed
+    return {"scope": call.scope.id}
 
 
 async def report_scope(call: ControlCall) -> results.Report:
@@ -60,18 +75,18 @@ async def end_scope(call: ControlCall, *, outcome: Outcome, keep_rules: bool, ke
     keep_rules = keep_rules and outcome == "passed"
     if not (keep_rules and call.scope.kind == "fixture"):  # such rules may be meant for later tests
         await judge_rules(call, keep_rules=keep_rules)
-    if outcome == "passed" and any(each.kind.stops for each in call.findings):
+    if outcome == "passed" and any(each.kind.stops for each in call.remaining_findings):
         outcome = "failed"
         await _keep_report(call)
         await judge_rules(call, keep_rules=False)
     await undo_failures(call, starts_nodes=outcome != "passed")
     if not keep_open:
         await close_scope(call, has_passed=outcome == "passed")
-    findings, call.findings = dict.fromkeys(call.findings), []
+    findings, call.findings = call.remaining_findings, []
     if outcome == "passed" and any(each.kind.stops for each in findings):
         await _keep_report(call)
     rows: list[results.ScopeFinding] = [
-        {"kind": str(kind), "text": text, "stops": kind.stops} for kind, text in findings
+        {"kind": str(each.kind), "text": in_test(each), "stops": each.kind.stops} for each in findings
     ]
     return {"findings": rows, "report": call.scope.report}
 
@@ -96,6 +111,20 @@ async def judge_rules(
         from klamm.control.disruptions.rule_checks import settle_rules
 
         await settle_rules(call, removes_all=not keep_rules, postponed=postponed, only_warns=only_warns)
+
+
+async def check_expectations(call: ControlCall) -> None:
+    """Look for records after an `expect`, which keeps standing if there are none.
+
+    pytest does this when the test function returns, because it shows a failure of the teardown only as an error.
+    """
+    if standing := dict(call.scope.checks):
+        from klamm.control.topic_data.absence import repeat_checks
+
+        for each in await repeat_checks(call, [call.scope], only_exact=True):
+            call.findings += each.findings
+        if not call.findings:
+            call.scope.checks.update(standing)
 
 
 async def undo_failures(call: ControlCall, *, starts_nodes: bool = False) -> None:
@@ -134,11 +163,11 @@ async def _repeat_checks(call: ControlCall, scopes: list[Scope]) -> None:
     for scope in scopes:
         call.findings += scope.findings
         scope.findings = []
-    if any(scope.checks for scope in scopes):
+    if any(scope.has_checks for scope in scopes):
         from klamm.control.topic_data.absence import repeat_checks
 
-        for _, findings in await repeat_checks(call, scopes):
-            call.findings += findings
+        for each in await repeat_checks(call, scopes):
+            call.findings += each.findings
 
 
 def _has_rules(call: ControlCall) -> bool:

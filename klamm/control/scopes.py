@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
 from klamm.tuples import NamedTuple
@@ -13,7 +13,7 @@ from klamm.tuples import NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from klamm.findings import Finding
+    from klamm.findings import Finding, Kind
     from klamm.kproto.request import TopicPartition
 
 ScopeKind: TypeAlias = Literal["test", "fixture", "run"]
@@ -25,22 +25,41 @@ _ENDED_MAX: Final = 1000
 """How many ended scopes are kept, because a test's threads and cleanup functions can still call through them."""
 
 
+class Log(NamedTuple):
+    """A partition. A new topic of the same name has another id, and begins at offset 0 again."""
+
+    topic: str
+    topic_id: bytes
+    partition_index: int
+
+    @property
+    def partition(self) -> TopicPartition:
+        return self.topic, self.partition_index
+
+
 class AbsenceCheck(NamedTuple):
-    """A check that has passed because a topic had no more than `most` records, or none that match `where`.
+    """A check that has passed because a topic had no more than `most` records. It stands until the test ends.
 
     It has read the topic up to `positions`, has `found` that many records, and has returned at `time_ms`. `topic_id` is
-    empty if the topic did not exist. `control` names it in the finding.
+    empty if the topic did not exist. `allowed` has the kinds that its call has allowed.
     """
 
-    control: str
     topic: str
     partition: int | None
-    where: Mapping[str, Any] | None
     most: int
     found: int
     topic_id: bytes
     positions: Mapping[TopicPartition, int]
+    precedes_input: bool = False
+    """Whether it was held with `during`, and has still returned before anyone had read the test's input."""
+    expectation: str = ""
+    """For `expect`: the expected and the received records, as a failure shows them."""
     time_ms: int = 0
+    allowed: frozenset[Kind] = frozenset()
+
+    @property
+    def is_exact(self) -> bool:
+        return bool(self.expectation)
 
 
 class Scope:
@@ -51,9 +70,14 @@ class Scope:
         self.began_ms = began_ms
         """Its report has what has happened after this time."""
         self.is_open = True
+        self.allowed: frozenset[Kind] = parent.allowed if parent else frozenset()
+        self.starts: Mapping[Log, int] = parent.starts if parent else {}
+        """Where each log ended when the scope began, or in the snapshot that has been restored since."""
         self.checks: dict[object, AbsenceCheck] = {}
-        self.inputs: dict[TopicPartition, int] = {}
-        """The first offset that `produce` has written in each partition, until `records` returns one of its topic."""
+        self.share_groups: dict[str, set[TopicPartition]] = {}
+        """The partitions in which it has waited for each share group. Its end looks for dropped records there."""
+        self.inputs: dict[TopicPartition, range] = {}
+        """The offsets that `produce` has written in each partition, until `records` returns one of its topic."""
         self.findings: list[Finding] = []
         """What another scope's reset has found out about its checks. Its own end returns them."""
         self.report = ""
@@ -63,6 +87,16 @@ class Scope:
     def heir(self) -> Scope:
         """The scope that gets this one's new checks and input: itself, or after its end the open scope around it."""
         return self if self.is_open or self.parent is None else self.parent.heir
+
+    @property
+    def has_checks(self) -> bool:
+        return bool(self.checks or self.share_groups)
+
+    def clear(self) -> None:
+        """Forget all that refers to records."""
+        self.starts = {}
+        for facts in self.checks, self.share_groups, self.inputs:
+            facts.clear()
 
     def is_within(self, other: Scope) -> bool:
         return self is other or (self.parent is not None and self.parent.is_within(other))
@@ -109,8 +143,7 @@ class Scopes:
         if self.open.pop(scope.id, None) is None:
             return
         scope.is_open, self._ended[scope.id] = False, scope
-        scope.checks.clear()
-        scope.inputs.clear()
+        scope.clear()
         if scope.kind == "test":
             self.test_ended_ms = now_ms
         if len(self._ended) > _ENDED_MAX:

@@ -8,6 +8,7 @@ from typing import Final
 _HOUR_S: Final = 3600
 _DAY_S: Final = 24 * _HOUR_S
 _DURING_MAX_S: Final = 100
+_RECENT_MS: Final = 5 * 365 * _DAY_S * 1000
 
 
 def bare_number(value: object) -> float | None:
@@ -19,7 +20,7 @@ def bare_number(value: object) -> float | None:
 
 
 def doubt_about_seconds(name: str, value: object) -> str:
-    """Return a hint if a duration is a round number as milliseconds, and an odd one as seconds, or else ""."""
+    """Return a warning if a duration is a round number as milliseconds, and an odd one as seconds, or else ""."""
     number = bare_number(value)
     if not number or number % 1000:
         return ""
@@ -30,13 +31,20 @@ def doubt_about_seconds(name: str, value: object) -> str:
 
 
 def refusal_of_during(value: object) -> str:
-    """Return why `during` is refused, or "". A hint would come too late: only after the test has waited that long."""
+    """Return why `during` is refused, or "". A warning would only come after the test has waited that long."""
     number = bare_number(value)
     return _in_seconds("during", number) if number is not None and number >= _DURING_MAX_S else ""
 
 
+def refusal_of_offset(offset: int, now_ms: int) -> str:
+    """Return why an offset is refused as a time since the epoch, or "". Round numbers such as 10**12 are not recent."""
+    if any(abs(offset * unit_ms - now_ms) < _RECENT_MS for unit_ms in (1, 1000)):
+        return f"to={offset} is an offset, but looks like a time. Write a time as 2026-12-24T18:00:00Z"
+    return ""
+
+
 def doubt_about_delay(value: object) -> str:
-    """Return a hint if a rule's `ms` is a small fraction, as a number of seconds would be, or else ""."""
+    """Return a warning if a rule's `ms` is a small fraction, as a number of seconds would be, or else ""."""
     number = bare_number(value)
     if number is None or number >= 10 or number.is_integer():
         return ""

@@ -99,7 +99,7 @@ class KafkaRunner(Runner):
         )
         await self._start_nodes()
         self.controlled, cluster.seed, call = cluster, self._seed, cluster.new_call(self.timeout_s)
-        cluster.addresses = self.ready
+        cluster.addresses, cluster.scopes.own.allowed = self.ready, self._spec.allowed.kinds
         try:
             await call.wait_for_metadata()
             await cluster.start_observing(call)

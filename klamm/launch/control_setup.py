@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from klamm.control.node_context import NodeContext
     from klamm.control.seed import Seed
     from klamm.launch.plan import ClusterPlan
+    from klamm.launch.spec import ClusterSpec
 
 log = logging.getLogger(__name__)
 
@@ -42,6 +43,7 @@ async def take_control(
     if has_controls and cluster.brokers:  # a node that is only a controller has no clients to observe
         await start_observing(cluster)
         manage_request_log(cluster)
+        await _prepare_scopes(cluster, plan.spec)
     if plan.spec.faults:
         from klamm.control.disruptions.faults import adopt
 
@@ -52,6 +54,16 @@ async def take_control(
     for node in nodes:
         node.plan = node.plan._replace(holds_clients=has_controls and node.serving.is_broker)
     return cluster
+
+
+async def _prepare_scopes(cluster: ControlledCluster, spec: ClusterSpec) -> None:
+    """Give all tests the cluster's `allow`, and keep an earlier run's records from counting for them."""
+    if spec.allow:
+        cluster.scopes.own.allowed = spec.allowed.kinds
+    if not spec.memory:
+        from klamm.control.tracking.log_ends import current_ends
+
+        cluster.scopes.own.starts = await current_ends(cluster.new_call(0))
 
 
 async def _run_control(cluster: ControlledCluster, name: str, arguments: Mapping[str, Any]) -> Any:

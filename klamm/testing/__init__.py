@@ -26,12 +26,13 @@ from typing import TYPE_CHECKING, Any
 
 __all__ = [
     "Application", "ApplicationError", "Cluster", "ClusterError", "ClusterNode", "ControlError", "ControlTimeoutError",
-    "DecodedRecord", "Fault", "KlammWarning", "Record",
+    "DecodedRecord", "ExpectationError", "Fault", "KlammWarning", "Record",
 ]  # fmt: skip
 _ELSEWHERE = {
     "Application": "klamm.testing.applications.application",
     "ApplicationError": "klamm.control.errors",
     "DecodedRecord": "klamm.schemas.record_json",
+    "ExpectationError": "klamm.control.errors",
     "Fault": "klamm.testing.faults",
     "KlammWarning": "klamm.control.errors",
     "Record": "klamm.control.results",
@@ -118,7 +119,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
     from klamm.control.declarations import Declaration
-    from klamm.control.errors import ApplicationError, KlammWarning
+    from klamm.control.errors import ApplicationError, ExpectationError, KlammWarning
     from klamm.control.results import Record
     from klamm.findings import Finding
     from klamm.schemas.record_json import DecodedRecord

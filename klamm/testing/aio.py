@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from klamm.control.declarations import CONTROLS
 from klamm.control.errors import ClusterError
+from klamm.testing.conditions import until_async
 from klamm.testing.faults import Fault
 from klamm.testing.threads import in_background
 
@@ -17,13 +18,14 @@ METHODS: Final = (*CONTROLS, "control", "topics", "leader")
 class AsyncControls:
     """The controls of a cluster as coroutines, with the same arguments and results.
 
-    `topics` and `leader` are available too. If the awaiting task is cancelled, a `wait` ends. A control that changes
-    the cluster in several steps, such as `reset`, is not interrupted, but finishes in the background.
+    `until`, `topics` and `leader` are available too. If the awaiting task is cancelled, a wait ends. A control that
+    changes the cluster in several steps, such as `reset`, is not interrupted, but finishes in the background.
     """
 
     def __init__(self, cluster: Any) -> None:
         for name in METHODS:
             setattr(self, name, _as_coroutine(getattr(cluster, name)))
+        self.until = partial(until_async, cluster)
         self.fault = _as_pending_fault(self.fault)
 
 

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from types import MappingProxyType, TracebackType
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 from klamm import testing
 from klamm.control.declarations import Controls, Declaration, Duration, Settings
@@ -36,6 +36,8 @@ if TYPE_CHECKING:
     from klamm.testing.applications.application import Application
     from klamm.testing.applications.supervisor import Supervisor
     from klamm.testing.cluster_process import ClusterProcess
+
+R = TypeVar("R")
 
 _SHARED_DESCRIPTORS_MIN: Final = 1024
 """The minimum limit on open files for running a cluster in the test's process.
@@ -72,7 +74,7 @@ class Cluster(Controls["testing.Fault"]):
         http: Serve all four HTTP services on one port: True for a free port, or a port number.
         http_origins: The origins whose web pages may use the HTTP services, such as "http://localhost:3000".
         http_hosts: Additional host names under which browsers reach the HTTP services.
-        allow: The kinds of findings that do not stop the startup, as a refusal names them.
+        allow: The kinds of findings that stop neither the startup nor a test, as a failure names them.
         release_version: The Kafka release whose feature levels a new cluster gets, such as "4.1". The oldest is 4.0.
         features: Single feature levels for a new cluster, such as `{"group.version": 0}`.
         api_versions: Offer only the API versions of a Kafka release, or limit single APIs as in "Fetch=11".
@@ -466,7 +468,7 @@ class Cluster(Controls["testing.Fault"]):
             ```python
             with cluster.run(billing.main, cluster.client_config):
                 cluster.produce("orders", "tea")
-                cluster.records("invoices", count=1)
+                cluster.expect("invoices", [{"value": "paid"}])
             ```
         """
         __tracebackhide__ = True
@@ -498,6 +500,27 @@ class Cluster(Controls["testing.Fault"]):
         for watcher in testing.hook.watchers:
             watcher.launched(started)
         return started
+
+    def until(self, condition: Callable[[], R | None], *, timeout: Duration | None = None) -> R:
+        """Wait until a function returns a true value, and return that. Use it for the application's own state.
+
+        Args:
+            condition: A function without arguments, which is called repeatedly. Its exceptions end the wait.
+            timeout: How long to wait. The default is 10 seconds.
+
+        Raises:
+            ControlTimeoutError: The condition has stayed false. If an application crashes, its error is raised at once.
+
+        Example:
+            ```python
+            invoice = cluster.until(lambda: database.find_invoice(7))
+            ```
+        """
+        __tracebackhide__ = True
+        from klamm.testing.conditions import until
+
+        result: R = until(self, condition, timeout)
+        return result
 
     def _addresses(self) -> tuple[str, str | None]:
         """Return the bootstrap servers and the registry's URL. A failure, such as `relocate`, can change both."""

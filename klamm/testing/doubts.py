@@ -9,19 +9,19 @@ from types import FrameType
 
 from klamm import testing
 from klamm.control.errors import KlammWarning
-from klamm.findings import Finding, Kind
+from klamm.findings import Finding, Kind, in_test
 
 
 def warn(kind: Kind, text: str) -> None:
     """Issue a `KlammWarning` for the line of the test that has called klamm.
 
     A general filter such as `-W error` only shows it, because the test may be correct, and must then keep passing.
-    Even a filter for `KlammWarning` only shows a hint. With `KLAMM_FAIL_ON_WARNINGS`, every kind is raised.
+    A filter for `KlammWarning` raises it, and so does `KLAMM_FAIL_ON_WARNINGS`.
     """
     __tracebackhide__ = True
     if testing.hook.fails_on_warnings() and not _is_expected(text):
         raise _warning(kind, text)
-    _issue(_warning(kind, text), may_raise=not kind.is_hint)
+    _issue(_warning(kind, text), may_raise=True)
 
 
 def enforce(findings: Sequence[Finding]) -> None:
@@ -30,7 +30,7 @@ def enforce(findings: Sequence[Finding]) -> None:
     for kind, text in findings:
         if not kind.stops:
             warn(kind, text)
-    if stopping := [text for kind, text in findings if kind.stops]:
+    if stopping := [in_test(each) for each in findings if each.kind.stops]:
         raise AssertionError("\n".join(stopping))
 
 

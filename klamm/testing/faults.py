@@ -76,7 +76,7 @@ class Fault:
             if not (failure := self.failure()):
                 return
             if error is None:
-                warn_if_caught(Kind.CAUGHT_RULE, f"a check has failed, even if the test passes: {failure}")
+                warn_if_caught(Kind.HIDDEN_FAILURE, f"a check has failed, even if the test passes: {failure}")
                 raise AssertionError(failure)
             error.add_note(failure)
             warn_if_caught(Kind.HIDDEN_FAILURE, f"{failure}. Its block has raised {error!r}")

@@ -65,9 +65,10 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     text = "what reset() keeps by default: some of users, acls, quotas and settings, or all"
     parser.getgroup("klamm").addoption("--klamm-reset-keep", metavar="LIST", help=text)
     parser.addini("klamm_reset_keep", text, type="args")
-    text = "fail a test that gets a warning from klamm, even a hint"
+    text = "fail a test that gets a warning from klamm"
     parser.getgroup("klamm").addoption("--klamm-fail-on-warnings", action="store_true", help=text)
     parser.addini("klamm_fail_on_warnings", text, type="bool", default=False)
+    parser.addini("klamm_allow", "the kinds of findings that fail no test, such as unread-input", type="args")
     for name, text in _ENGINE_OPTIONS.items():
         parser.getgroup("klamm").addoption(f"--klamm-{name.replace('_', '-')}", metavar=name.upper(), help=text)
         parser.addini(f"klamm_{name}", text)
@@ -116,20 +117,38 @@ def _reset_keeps(config: pytest.Config) -> list[str]:
     return list(known) if "all" in names else names
 
 
+def _allowed_in_project(config: pytest.Config) -> list[str]:
+    """Return the kinds in the ini file's `klamm_allow`. Raises UsageError."""
+    if not (names := " ".join(config.getini("klamm_allow")).replace(",", " ").split()):
+        return []
+    from klamm.findings import IN_TESTS, parse_kinds
+
+    try:
+        parse_kinds(names, IN_TESTS)
+    except ValueError as error:
+        raise pytest.UsageError(f"klamm: klamm_allow: {error}") from None
+    return names
+
+
 def pytest_configure(config: pytest.Config) -> None:
+    from klamm.testing.plugin_summary import Observer, Summary
     from klamm.testing.plugin_watcher import PytestWatcher
 
-    watcher, outer = PytestWatcher(config.pluginmanager, _marker_failures), testing.hook  # pytest runs can be nested
+    watcher, outer = (
+        PytestWatcher(config.pluginmanager, _marker_failures, _allowed_by_markers, _allowed_in_project(config)),
+        testing.hook,
+    )
     testing.hook = testing.Hook(
-        [watcher],
+        [Observer(config.pluginmanager), watcher],
         prefers_child=config.getoption("--klamm-process") or config.getini("klamm_process"),
         engine_choice=_engine_choice(config),
         reset_keeps=_reset_keeps(config),
         fails_on_warnings=config.getoption("--klamm-fail-on-warnings") or config.getini("klamm_fail_on_warnings"),
     )
-    config.add_cleanup(lambda: setattr(testing, "hook", outer))
+    config.add_cleanup(lambda: setattr(testing, "hook", outer))  # pytest runs can be nested
     config.addinivalue_line("markers", f"{_MARKER}(**arguments): those of klamm.testing.Cluster, for klamm's fixtures")
     config.pluginmanager.register(watcher, "klamm-watcher")
+    config.pluginmanager.register(Summary(), "klamm-summary")
     if config.getoption("--klamm-explore") or config.getoption("--klamm-replay") is not None:
         from klamm.explore.under_pytest import hooks
 
@@ -144,9 +163,15 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def _marks(node: pytest.Item | pytest.Collector) -> list[tuple[Any, pytest.Mark]]:
-    """Return the `klamm` markers that have arguments, each with its node, from the outermost to the closest."""
+    """Return the `klamm` markers that need a cluster of their own, each with its node, from the outermost on."""
     marks = [(each, mark) for each in node.listchain() for mark in each.own_markers if mark.name == _MARKER]
-    return [(each, mark) for each, mark in marks if mark.args or mark.kwargs]
+    return [(each, mark) for each, mark in marks if mark.args or mark.kwargs.keys() - {"allow"}]
+
+
+def _allowed_by_markers(node: pytest.Item | pytest.Collector) -> list[str]:
+    """Return the kinds in the `allow` of all `klamm` markers. Unlike other arguments, it suits a shared cluster too."""
+    given = [mark.kwargs["allow"] for mark in node.iter_markers(_MARKER) if "allow" in mark.kwargs]
+    return [name for each in given for name in (each if isinstance(each, list | tuple | set) else [each])]
 
 
 def _arguments(node: pytest.Item | pytest.Collector) -> dict[str, Any]:
@@ -159,13 +184,20 @@ def _arguments(node: pytest.Item | pytest.Collector) -> dict[str, Any]:
                 hasattr(each, "keys") for each in (merged.get(name), value)
             )
             merged[name] = {**merged[name], **value} if is_merged else value
-    return merged
+    return merged | ({"allow": allowed} if (allowed := _allowed_by_markers(node)) else {})
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """Fail the test if its `klamm` marker cannot apply to the cluster fixture that it uses."""
     fixtures, marks = getattr(item, "fixturenames", ()), _marks(item)
+    if allowed := _allowed_by_markers(item):
+        from klamm.findings import AT_STARTUP, parse_kinds
+
+        try:
+            parse_kinds(map(str, allowed), AT_STARTUP)
+        except ValueError as error:
+            raise pytest.fail.Exception(f"invalid marker klamm: {error}", pytrace=False) from None
     if not marks or "klamm_cluster" in fixtures:
         return
     if "klamm_module_cluster" in fixtures:
@@ -202,11 +234,12 @@ def _cluster(request: pytest.FixtureRequest, given: Any = None) -> Iterator[Clus
         yield cluster
         if request.scope != "function" and arguments.get("faults"):
             from klamm.control.scope_controls import judge_rules
+            from klamm.findings import in_test
             from klamm.testing.calls import send_unlisted
 
             with contextlib.suppress(testing.ClusterError):  # the cluster has stopped or hangs
                 if findings := send_unlisted(cluster, judge_rules, keep_rules=False).findings:
-                    pytest.fail("\n".join(each.text for each in findings), False)
+                    pytest.fail("\n".join(map(in_test, findings)), False)
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import contextlib
 import sys
 import threading
 import traceback
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
@@ -28,8 +28,8 @@ _REPORT_S: Final = 15
 class _Scope(dict["Cluster", int]):
     """A test, or a class, module or session fixture, with the id of its scope in each cluster."""
 
-    def __init__(self, kind: ScopeKind) -> None:
-        self.kind = kind
+    def __init__(self, kind: ScopeKind, allowed: Sequence[str]) -> None:
+        self.kind, self.allowed = kind, allowed
 
     def begin(self, cluster: Cluster, *, from_startup: bool = False, owns_startup_rules: bool = False) -> None:
         from klamm.control.scope_controls import begin_scope
@@ -37,7 +37,9 @@ class _Scope(dict["Cluster", int]):
 
         options = {"kind": self.kind, "from_startup": from_startup, "owns_startup_rules": owns_startup_rules}
         with contextlib.suppress(testing.ClusterError):  # it has stopped, or belongs to another process
-            self[cluster] = send_unlisted(cluster, begin_scope, scope=None, **options).result["scope"]
+            self[cluster] = send_unlisted(cluster, begin_scope, scope=None, allow=self.allowed, **options).result[
+                "scope"
+            ]
 
     def run(self, cluster: Cluster, step: Implementation, **arguments: Any) -> list[Finding]:
         """Run a step of the scope's end in a cluster, and return its findings."""
@@ -77,12 +79,16 @@ class PytestWatcher(testing.Watcher):
     """Tracks all clusters of the run, including clusters that klamm's fixtures did not start."""
 
     def __init__(
-        self, plugins: pytest.PytestPluginManager, marker_failures: Callable[[pytest.Item], list[str]]
+        self,
+        plugins: pytest.PytestPluginManager,
+        marker_failures: Callable[[pytest.Item], list[str]],
+        marked_kinds: Callable[[pytest.Item], list[str]],
+        allowed: Sequence[str],
     ) -> None:
-        self._marker_failures = marker_failures
+        self._marker_failures, self._marked_kinds, self._allowed = marker_failures, marked_kinds, allowed
         self._plugins, self._sections = plugins, _Sections(self)
         self._running: dict[Cluster, None] = {}
-        self._test = _Scope("test")
+        self._test = _Scope("test", allowed)
         self._entered: list[_Scope] = []
         """The running test, and the shared fixtures that are being set up or torn down. Calls go through the last."""
         self._fixture_scopes: dict[Any, _Scope] = {}
@@ -225,14 +231,14 @@ class PytestWatcher(testing.Watcher):
 
     @pytest.hookimpl(hookwrapper=True, tryfirst=True)
     def pytest_runtest_setup(self, item: pytest.Item) -> Generator[None, Any, None]:
-        self.begin_test()
+        self.begin_test(_kinds_of_tests(self._marked_kinds(item)))
         self._item = item
         used = [each for each, fixture in self._shared_applications.items() if _uses(item, fixture)]
         self._crashed = [each for each in used if each._has_reported_crash]
         yield
 
-    def begin_test(self) -> None:
-        self._test, self._entered = _Scope("test"), []
+    def begin_test(self, allowed: Sequence[str] = ()) -> None:
+        self._test, self._entered = _Scope("test", [*self._allowed, *allowed]), []
         self._enter(self._test)
 
     def _enter(self, scope: _Scope) -> None:
@@ -248,7 +254,7 @@ class PytestWatcher(testing.Watcher):
         if fixturedef.scope == "function":
             yield
             return
-        scope = self._fixture_scopes[fixturedef] = _Scope("fixture")
+        scope = self._fixture_scopes[fixturedef] = _Scope("fixture", self._allowed)
         outer, self._fixture = self._fixture, fixturedef
         self._enter(scope)
         yield
@@ -277,11 +283,14 @@ class PytestWatcher(testing.Watcher):
         __tracebackhide__ = True
         self._raise_crash()
         for application in self._crashed:
-            application._warn_if_crashed()
+            allowed = {*self._test.allowed, *(name for each in self._running for name in each._spec.allow)}
+            self._keep([each for each in application._judge_earlier_crash() if str(each.kind) not in allowed])
         __tracebackhide__ = False  # otherwise pytest adds a hint about hidden frames to the failures below
         for cluster in list(self._test):
-            self._keep(self._test.judge_rules(cluster))
-        if failures := [*(each.text for each in self._findings if each.kind.stops), *self._marker_failures(item)]:
+            from klamm.control.scope_controls import check_expectations
+
+            self._keep([*self._test.judge_rules(cluster), *self._test.run(cluster, check_expectations)])
+        if failures := [*_texts([each for each in self._findings if each.kind.stops]), *self._marker_failures(item)]:
             pytest.fail("\n".join(failures), False)
         self._has_passed = True
 
@@ -290,6 +299,23 @@ class PytestWatcher(testing.Watcher):
         self.is_tearing_down = False
         earlier = [f"before the reset, {text}" for text in self._before_reset.values() if text]
         return "\n\n".join(filter(None, [*earlier, *self._reports, *map(self._report, list(self._running))]))
+
+
+def _kinds_of_tests(names: list[str]) -> list[str]:
+    """Leave out the kinds of a startup, and unknown ones, for which the test fails before its fixtures."""
+    if not names:
+        return []
+    from klamm.findings import IN_TESTS
+
+    return [name for name in map(str, IN_TESTS) if name in names]
+
+
+def _texts(findings: list[Finding]) -> list[str]:
+    if not findings:
+        return []
+    from klamm.findings import in_test
+
+    return list(map(in_test, findings))
 
 
 def _enforce(findings: list[Finding]) -> None:

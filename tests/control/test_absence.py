@@ -6,7 +6,7 @@ import sys
 import threading
 import time
 import warnings
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from urllib.request import urlopen
 
 import pytest
@@ -17,7 +17,7 @@ from klamm.control.names import are_same_dead_letters, misspelling_of
 from klamm.findings import Kind
 from klamm.testing import Cluster, ControlError, KlammWarning
 from tests.control.members import member, produce, producer_of
-from tests.finding_kinds import fails_with, finds
+from tests.finding_kinds import fails_with, finds, stops
 
 EARLY = "returned too early"
 
@@ -75,7 +75,7 @@ def test_during_is_not_ignored(cluster, arguments):
 
 
 @pytest.mark.parametrize("ending", ["recheck", "reset", "restore"])
-def test_a_record_from_before_the_check_gets_a_hint(ending):
+def test_a_record_from_before_the_check_gets_a_warning(ending):
     with Cluster(topics=["orders-dlq"]) as cluster:
         arguments = {"id": cluster.snapshot()["id"]} if ending == "restore" else {}
         cluster.wait(topic="orders-dlq", max_records=0)
@@ -83,7 +83,7 @@ def test_a_record_from_before_the_check_gets_a_hint(ending):
         with shown() as texts:
             cluster.control(ending, **arguments)
             assert cluster.recheck() == {"checks": 0, "too_early": 0}
-    assert len(texts) == 1 and EARLY in texts[0] and "offset 0 in orders-dlq-0 has the value b'tea'" in texts[0]
+    assert len(texts) == 1 and EARLY in texts[0] and '"tea"} at offset 0 of orders-dlq-0' in texts[0]
 
 
 @pytest.mark.parametrize(
@@ -94,15 +94,12 @@ def test_a_record_from_before_the_check_gets_a_hint(ending):
         ({"max_records": 1}, [{"age_ms": -1000}], 0),
         ({"max_records": 1, "partition": 0}, [{"partition": 1}], 0),
         ({"max_records": 0, "partition": 1}, [{"partition": 1}], 1),
-        ({"where": {"value": "milk"}, "count": 0}, [{}], 0),
-        ({"where": {"value": "milk"}, "count": 0}, [{}, {"value": "milk"}], 1),
-        ({"partition": 1}, [{"partition": 1}], 1),
     ],
     ids=str,
 )
 def test_only_records_that_would_have_failed_the_check_count(cluster, check, late, too_early):
     cluster.produce("orders-dlq", "rice", partition=0)
-    cluster.control("wait" if "max_records" in check else "records", topic="orders-dlq", **check)
+    cluster.wait(topic="orders-dlq", **check)
     for each in late:
         deliver(cluster, **each)
     with shown() as texts:
@@ -127,7 +124,7 @@ def read_with_a_consumer(cluster):
         read_with_a_consumer,
     ],
 )
-def test_a_test_that_goes_on_gets_no_hint(cluster, action):
+def test_a_test_that_goes_on_gets_no_finding(cluster, action):
     cluster.wait(topic="orders-dlq", max_records=0)
     deliver(cluster)
     action(cluster)
@@ -144,11 +141,11 @@ def test_a_consumer_that_has_read_only_earlier_records_hides_nothing(cluster):
         cluster.recheck()
 
 
-@pytest.mark.parametrize(("written", "kind"), [("bills-dlq", Kind.EARLY_CHECK), ("bills.DLT", Kind.RELATED_TOPIC)])
+@pytest.mark.parametrize(("written", "kind"), [("bills-dlq", Kind.EARLY_CHECK), ("bills.DLT", Kind.MISTYPED_TOPIC)])
 def test_a_topic_that_is_created_after_the_check(cluster, written, kind):
     cluster.wait(topic="bills-dlq", max_records=0)
     deliver(cluster, written)
-    with finds(kind, written):
+    with (stops if kind.stops else finds)(kind, written):
         cluster.recheck()
 
 
@@ -169,14 +166,59 @@ def test_polling_until_a_predicate_matches_is_no_check_for_absence(cluster):
     assert cluster.recheck()["too_early"] == 0
 
 
-def test_a_busy_partition_does_not_hide_a_late_record_in_another(cluster):
-    cluster.records("orders-dlq", where={"value": "tea"}, count=0)
-    deliver(cluster, partition=1)
+def test_a_read_is_not_checked_again(cluster):
+    assert cluster.records("orders-dlq") == []
+    deliver(cluster)
+    assert cluster.recheck() == {"checks": 0, "too_early": 0}
+
+
+@pytest.mark.parametrize("case", ["proved", "copied timestamp", "reset of a later test"])
+def test_a_queued_record_fails_only_on_proof(cluster, case):
+    (order,) = cluster.produce("orders", "tea")["records"]
+    with member(cluster, topic="orders") as application:
+        wait_until(lambda: application.values and time.time_ns() // 10**6 > order["timestamp"] + 1)
+    without_scope = {"scope": 0} if case == "reset of a later test" else {}
+    cluster.control("wait", topic="orders-dlq", max_records=0, **without_scope)
     with producer_of(cluster) as producer:
-        for _ in range(2000):
-            producer.produce("orders-dlq", "milk", partition=0)
-    with finds(Kind.EARLY_CHECK):
-        cluster.recheck()
+        producer.produce("orders-dlq", "queued", timestamp=order["timestamp"] + (case != "copied timestamp"))
+    with stops(Kind.LATE_RECORD, "queued") if case == "proved" else finds(Kind.EARLY_CHECK, "queued"):
+        cluster.reset()
+
+
+@pytest.mark.parametrize("is_read", [True, False])
+def test_a_held_check_that_ends_before_the_input_is_read(cluster, is_read):
+    cluster.produce("orders", "tea")
+    cluster.wait(topic="orders-dlq", max_records=0, during="1ms")
+    if is_read:
+        with member(cluster, topic="orders") as application:
+            wait_until(lambda: application.values)
+    deliver(cluster, age_ms=-1000)
+    with stops(Kind.LATE_RECORD, "before anyone had read") if is_read else nullcontext():
+        assert cluster.recheck() == {"checks": 1, "too_early": 0}
+
+
+def test_a_failed_check_shows_the_record(cluster):
+    cluster.produce("orders-dlq", values=["first", "second"], headers={"exception": "PriceMissing"})
+    with pytest.raises(ControlError, match=r'"second", "headers": {"exception": "PriceMissing"}') as raised:
+        cluster.wait(topic="orders-dlq", max_records=1)
+    assert "first" not in str(raised.value)
+
+
+@pytest.mark.parametrize("check", [("wait", {"max_records": 0}), ("records", {})], ids=str)
+def test_only_committed_records_behind_an_open_transaction_make_a_check_wait(cluster, check):
+    name, arguments = check
+    with producer_of(cluster, **{"transactional.id": "ledger"}) as producer:
+        producer.init_transactions(30)
+        producer.begin_transaction()
+        producer.produce("orders", "pending")
+        producer.flush(30)
+        cluster.control(name, topic="orders", **arguments)
+        deliver(cluster, "orders", age_ms=-60_000)
+        with stops(Kind.HIDDEN_RECORDS, "orders-0"):
+            cluster.control(name, topic="orders", timeout=0.01, **arguments)
+        cluster.control(name, topic="orders", allow=["hidden-records"], **arguments)
+        producer.commit_transaction(30)
+    assert cluster.recheck()["too_early"] == 0
 
 
 @pytest.mark.parametrize(("age_ms", "too_early"), [(60_000, 1), (-1000, 0)])
@@ -210,25 +252,15 @@ def test_dead_letters_in_a_twin_of_a_declared_topic(cluster, twin):
         with member(cluster, topic="orders.DLT") as reader:
             wait_until(lambda: reader.values)
     cluster.wait(topic="orders-dlq", max_records=0)
-    with shown() as texts:
-        cluster.recheck()
-    assert ["a client has created orders.DLT" in text for text in texts] == [True] * (twin == "automatic")
+    with stops(Kind.MISTYPED_TOPIC, "a client has created orders.DLT") if twin == "automatic" else nullcontext():
+        assert cluster.recheck() == {"checks": 1, "too_early": 0}
 
 
-def test_a_lookup_of_another_record_hides_nothing(cluster):
-    assert cluster.records("orders", where={"value": "refund"}, count=0) == []
-    deliver(cluster, "orders", "refund")
-    deliver(cluster, "orders", "invoice")
-    cluster.records("orders", where={"value": "invoice"})
-    with finds(Kind.EARLY_CHECK, "b'refund'"):
-        cluster.recheck()
-
-
-def test_a_record_that_the_test_has_held_back_gets_no_hint(cluster):
+def test_a_record_that_the_test_has_held_back_gets_no_finding(cluster):
     with producer_of(cluster) as producer, cluster.fault("hold", api="Produce", side="request") as held:
         producer.produce("orders", "tea", timestamp=time.time_ns() // 10**6 - 60_000)
         cluster.wait(fault=held)
-        assert cluster.records("orders") == []
+        cluster.wait(topic="orders", max_records=0)
     assert cluster.recheck()["too_early"] == 0
 
 
@@ -247,7 +279,7 @@ def test_the_command_waits_for_as_long_as_the_check_is_held(cluster, monkeypatch
     assert main(words) == 0
 
 
-def test_a_hint_reaches_other_languages(cluster):
+def test_a_warning_reaches_other_languages(cluster):
     urlopen(f"{cluster.control_url}/control/wait", b'{"topic": "orders-dlq", "max_records": 0}').close()
     deliver(cluster)
     with urlopen(f"{cluster.control_url}/control/recheck", b"{}") as response:
@@ -291,19 +323,18 @@ def test_a_similar_topic_matters_only_if_it_has_records_and_the_name_does_not_ex
         cluster.wait(topic="orders-dead", max_records=0)
         assert cluster.requests("Produce", topic="orders-dead") == []
     assert texts == []
-    with finds(Kind.RELATED_TOPIC, "orders-dlq"):
-        cluster.wait(topic="orders-dlt", max_records=0)
+    for check in cluster.recheck, lambda: cluster.wait(topic="orders-dlt", max_records=0):
+        with stops(Kind.MISTYPED_TOPIC, "orders-dlq"):
+            check()
 
 
-def test_a_name_with_one_wrong_letter_fails_under_the_filter_for_warnings(cluster, monkeypatch):
-    monkeypatch.delenv("KLAMM_FAIL_ON_WARNINGS", raising=False)
+def test_a_name_with_one_wrong_letter(cluster):
     cluster.produce("orders", "tea")
-    warnings.simplefilter("error", KlammWarning)
-    with fails_with(Kind.MISTYPED_TOPIC, "orders"):
+    with stops(Kind.MISTYPED_TOPIC, "orders"):
         cluster.wait(topic="ordars", max_records=0)
 
 
-# -- the end of a test, and the option that makes hints fail --
+# -- the end of a test, and the option that makes warnings fail --
 
 PROJECT = """
 import time, pytest
@@ -346,7 +377,7 @@ def test_ignored(klamm_cluster):
 @pytest.mark.parametrize(
     ("option", "summary"),
     [
-        ("-Werror::klamm.testing.KlammWarning", "5 passed, 3 warnings"),
+        ("-Werror", "5 passed"),
         ("--klamm-fail-on-warnings", "1 failed, 4 passed, 2 errors"),
     ],
 )
@@ -355,10 +386,10 @@ def test_the_end_of_a_pytest_test(tmp_path, monkeypatch, option, summary):
     (tmp_path / "test_it.py").write_text(PROJECT)
     command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-p", "klamm.testing.plugin", option]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False)
-    assert f"= {summary} in " in done.stdout and EARLY in done.stdout, done.stdout
+    assert f"= {summary}" in done.stdout and EARLY in done.stdout + done.stderr, done.stdout
 
 
-def test_the_variable_makes_a_hint_fail_but_never_hides_an_error(monkeypatch):
+def test_the_variable_makes_a_warning_fail_but_never_hides_an_error(monkeypatch):
     def run(error):
         with Cluster() as cluster:
             cluster.wait(topic="orders-dlq", max_records=0)

@@ -69,7 +69,7 @@ def test_a_stalled_follower_is_awaited_only_after_its_rule_is_gone(cluster, rule
     with cluster.fault(**rule, follower=follower_of(cluster).node_id):
         write(cluster)
         assert values(cluster) == []
-        with finds(Kind.HIDDEN_RECORDS, "follower"):
+        with finds(Kind.STALE_RESULT, "follower"):
             cluster.wait(topic="t", max_records=0)
     assert values(cluster) == [b"v"]
 

@@ -27,7 +27,7 @@ from tests.control.members import PROTOCOLS, member
 from tests.control.request_log import exchange, frame
 from tests.control.timer_scenarios import KINDS, ask, join
 from tests.control.timer_world import CONFIG, world_of
-from tests.finding_kinds import fails_with, finds
+from tests.finding_kinds import finds, stops
 
 RED = (ControlError, KlammWarning)
 ORDER = {"key": "alice", "value": {"cups": 2}, "headers": {"source": "web"}, "timestamp": 5}
@@ -67,6 +67,8 @@ CONDITIONS = {
     ("wait", "missing_ok"): ({"group": "biling", "members": 0, "missing_ok": True}, {"missing_ok": False}),
     ("wait", "fault"): ({"fault": 1}, {"fault": 9999}),
     ("wait", "hits"): ({"fault": 1, "hits": 1}, {"hits": 2}),
+    ("expect", "topic"): ({"topic": "orders", "records": [{}, ORDER], "scope": 0}, {"topic": "invoices"}),
+    ("expect", "records"): ({"topic": "orders", "records": [{}, ORDER], "scope": 0}, {"records": [ORDER]}),
     ("records", "topic"): ({"topic": "orders", "count": 2}, {"topic": "invoices"}),
     ("records", "partition"): ({"topic": "orders", "partition": 0, "where": ORDER}, {"partition": 1}),
     ("records", "count"): ({"topic": "orders", "count": 2}, {"count": 3}),
@@ -87,6 +89,7 @@ OPTIONS = {
     ("report", "since"),
     ("wait", "disconnected_ok"),
     ("wait", "during"),
+    ("expect", "during"),
     ("wait", "in_sync"),
     ("recheck", "topic"),
     ("events", "unasked_since"),
@@ -156,9 +159,9 @@ def test_each_field_of_a_filter_counts(cluster, change):
     [
         ("wait", {"group": "biling", "members": 0}, ControlError, "did you mean billing, which has members"),
         ("wait", {"group": "billign", "members": 0}, ControlError, "did you mean billing, which has members"),
-        ("wait", {"group": "billing2", "members": 0}, KlammWarning, "only because it does not exist"),
-        ("wait", {"group": "filling", "members": 0}, KlammWarning, "did you mean billing, which has members"),
-        ("wait", {"group": "other", "members": 0}, KlammWarning, "only because it does not exist"),
+        ("wait", {"group": "billing2", "members": 0}, ControlError, "does not exist"),
+        ("wait", {"group": "filling", "members": 0}, ControlError, "did you mean billing, which has members"),
+        ("wait", {"group": "other", "members": 0}, ControlError, "does not exist"),
         ("wait", {"group": "audit", "lag": 0, "partition": 0}, ControlError, "needs a topic"),
         ("wait", {"group": "audit", "lag": 0, "topic": "orders", "partition": 2}, ControlError, "no partition 2"),
         ("records", {"where": {}}, KlammWarning, "every record matches"),
@@ -192,7 +195,7 @@ def test_only_a_method_of_the_records_own_data_is_refused(klamm_cluster):
     klamm_cluster.produce("t", {"items": [{"name": "tea"}], "separator": ","})
     with pytest.raises(TypeError, match="function isupper"):
         matching(lambda record: record.value["items"][0]["name"].isupper)
-    with finds(Kind.ALWAYS_TRUE, "join"):  # Python has only one object for each character
+    with finds(Kind.DOUBTFUL_FILTER, "join"):  # Python has only one object for each character
         assert len(matching(lambda record: {",": ",".join}.get(record.value["separator"]))) == 1
 
 
@@ -206,9 +209,9 @@ def test_an_async_predicate_is_refused(cluster):
 
 def test_asserting_that_nothing_has_arrived(cluster):
     assert cluster.wait(topic="orders-dlq", max_records=0)["records"] == 0
-    with fails_with(Kind.MISTYPED_TOPIC, "orders"):
+    with stops(Kind.MISTYPED_TOPIC, "orders"):
         cluster.wait(topic="order", max_records=0)
-    with fails_with(Kind.ZERO_MINIMUM):
+    with pytest.raises(ControlError, match="records=0 is a minimum"):
         cluster.wait(topic="orders", records=0)
     with pytest.raises(ControlError) as raised:
         cluster.records("orders-dlq")
@@ -218,7 +221,7 @@ def test_asserting_that_nothing_has_arrived(cluster):
 
 def test_nothing_has_arrived_needs_the_right_name():
     with Cluster(topics=["orders-dlq"]) as cluster:
-        with fails_with(Kind.MISTYPED_TOPIC, "orders-dlq"):
+        with stops(Kind.MISTYPED_TOPIC, "orders-dlq"):
             cluster.wait(topic="orders-dql", max_records=0)
         for topic, partition, status in ("orders-*", None, 400), ("a b", None, 400), ("orders-dlq", 7, 404):
             with pytest.raises(ControlError) as raised:
@@ -316,10 +319,11 @@ def test_after_an_outage_a_wait_needs_the_member_to_be_back(protocol):
 def test_an_incomplete_request_log_does_not_look_complete(process):
     with Cluster(process=process) as cluster:
         exchange(cluster, [frame(DescribeGroupsRequest(groups=["g" * 30_000] * 2), 5)] * 50, [1] * 50)
-        with fails_with(Kind.PARTIAL_LIST):
+        with pytest.raises(ControlError, match="complete=false to accept"):
             cluster.requests("DescribeGroups")
         with pytest.raises(ControlError, match="the list is incomplete"):
             cluster.requests("DescribeGroups", complete=True)
+        assert cluster.control("requests", api="DescribeGroups", **cluster.control("begin_scope")).dropped
         kept = cluster.requests("DescribeGroups", complete=False)
         later = cluster.requests("DescribeGroups", since=kept[-1]["time"], complete=True)
         assert (kept.dropped > 0, later.dropped, later) == (True, 0, kept[-1:])
@@ -335,18 +339,13 @@ def test_the_lag_of_a_consumer_that_assigns_itself_partitions(assigned):
             wait_until(lambda: consumer.poll(0.01) is not None)
         consumer.commit(offsets=[TopicPartition("t", 0, 1)], asynchronous=False)
         consumer.close()
-        with pytest.raises(ControlError, match="a lag of 1, in t-1"):
-            cluster.wait(group="g", lag=0, topic="t", timeout=0)
-        if assigned == [0]:
-            with finds(Kind.UNASSIGNED_PARTITIONS, "t-1"):
-                assert cluster.wait(group="g", lag=0, timeout=0)["lag"] == 0
-        else:
-            with pytest.raises(ControlError, match="a lag of 1, in t-1"):
-                cluster.wait(group="g", lag=0, timeout=0)
+        with pytest.raises(ControlError, match=r"a lag of 1, in t-1.*pass `topic` and `partition`"):
+            cluster.wait(group="g", lag=0, timeout=0)
+        assert cluster.wait(group="g", lag=0, topic="t", partition=0)["lag"] == 0
 
 
 @pytest.mark.parametrize("start", ["earliest", "latest"])
-def test_a_group_that_catches_up_by_skipping_gets_a_warning(start):
+def test_a_group_that_catches_up_by_skipping_fails(start):
     with Cluster(topics=["t"]) as cluster:
         cluster.produce("t", values=["tea", "milk"])
         consumer = KafkaConsumer("t", group_id="g", auto_offset_reset=start, **cluster.kafka_python_config)
@@ -355,15 +354,29 @@ def test_a_group_that_catches_up_by_skipping_gets_a_warning(start):
         wait_until(lambda: (consumer.poll(10), consumer.position(*consumer.assignment()) == 2)[1])
         consumer.commit()
         consumer.close()
-        with fails_with(Kind.SKIPPED_INPUT) if start == "latest" else nullcontext():
+        with stops(Kind.SKIPPED_INPUT) if start == "latest" else nullcontext():
             cluster.wait(group="g", lag=0)
 
 
-def test_a_group_on_a_mistyped_empty_topic_gets_a_warning():
+def test_a_group_on_a_mistyped_empty_topic_is_waited_for():
     with Cluster(topics=["order", "orders"]) as cluster, member(cluster, topic="order"):
         cluster.produce("orders", "tea")
-        with fails_with(Kind.WRONG_INPUT, "orders"):
-            cluster.wait(group="g", lag=0)
+        with stops(Kind.UNREAD_INPUT, "orders"):
+            cluster.wait(group="g", timeout=60)
+            cluster.wait(group="g", lag=0, timeout=0)
+
+
+def test_no_members_needs_a_group_that_has_existed():
+    with Cluster(topics=["t"]) as cluster:
+        cluster.seek("g", "t", to=0)
+        cluster.reset()
+        assert cluster.wait(group="g", members=0)["state"] == "Dead"
+
+
+@pytest.mark.parametrize("unit_ms", [1, 1000])
+def test_seek_refuses_a_time_as_an_offset(cluster, unit_ms):
+    with pytest.raises(ControlError, match="looks like a time"):
+        cluster.seek("audit", "orders", to=time.time_ns() // 10**6 // unit_ms)
 
 
 # -- fault rules --

@@ -15,7 +15,7 @@ from klamm.testing import Cluster
 from klamm.testing.calls import send_unlisted
 from tests.control.members import member
 from tests.control.test_absence import deliver
-from tests.finding_kinds import finds
+from tests.finding_kinds import finds, stops
 
 
 async def _reads(call):
@@ -73,10 +73,11 @@ def test_a_finding_does_not_need_the_request_log(monkeypatch):
     monkeypatch.setattr(request_log, "RING_BYTES", 0)
     monkeypatch.setattr(request_log, "_BLOCK_BYTES", 1)
     with Cluster(topics=["orders", "refunds"]) as cluster, member(cluster, topic="refunds"):
+        cluster.wait(group="g", timeout=60)
         cluster.produce("orders", "tea")
         wait_until(lambda: cluster.requests("Fetch", complete=False).dropped)
-        with finds(Kind.UNREAD_INPUT, "orders"):
-            cluster.wait(group="g", lag=0)
+        with stops(Kind.UNREAD_INPUT, "orders"):
+            cluster.wait(group="g", lag=0, timeout=0)
 
 
 ORDERS = ("orders", 0)
@@ -91,10 +92,10 @@ OTHER_READ = {"deliveries": [Delivery("other", None, ORDERS, 0, 3, 1.0)]}
         ({"inputs": {ORDERS: 0}}, {}, Kind.UNREAD_INPUT),
         ({"inputs": {ORDERS: 2}}, OTHER_READ, None),
         ({"inputs": {ORDERS: 3}}, OTHER_READ, Kind.UNREAD_INPUT),
-        ({"twins": {ORDERS: 0}}, {}, Kind.WRONG_INPUT),
+        ({"twins": {ORDERS: 0}}, {}, Kind.UNREAD_INPUT),
         ({"twins": {ORDERS: 0}}, OTHER_READ, None),
         ({"advanced": {ORDERS: 3}}, AT_END, Kind.SKIPPED_INPUT),
-        ({"advanced": {ORDERS: 3}}, AT_END | OTHER_READ, Kind.MAYBE_SKIPPED_INPUT),
+        ({"advanced": {ORDERS: 3}}, AT_END | OTHER_READ, Kind.SKIPPED_INPUT),
         ({"advanced": {ORDERS: 3}}, {"ends": {("admin", ORDERS, 3)}}, None),
         ({"advanced": {ORDERS: 2}}, AT_END, None),
     ],

@@ -9,8 +9,8 @@ from klamm.testing import Cluster
 from tests.control.members import member
 
 
-@pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
-def test_a_full_buffer_gets_a_hint_until_the_reset(monkeypatch):
+@pytest.mark.filterwarnings("always::klamm.testing.KlammWarning")
+def test_a_full_buffer_gets_a_warning_until_the_reset(monkeypatch):
     monkeypatch.setattr(group_events, "KEPT", 2)
     with Cluster(topics=["t"]) as cluster:
         with member(cluster):

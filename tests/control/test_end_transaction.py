@@ -12,7 +12,7 @@ from klamm.findings import Kind
 from klamm.testing import Cluster, ControlError, KlammWarning
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.members import producer_of
-from tests.finding_kinds import finds
+from tests.finding_kinds import stops
 
 APPLICATION = """
 import os, sys
@@ -67,17 +67,19 @@ def test_an_abort_keeps_the_producer_from_committing_its_offsets(cluster):
     assert [record.offset for record in cluster.records("invoices", count=1)] == [2]
 
 
-def test_a_commit_warns_about_a_running_producer_and_fences_it(cluster):
+def test_a_commit_for_a_running_producer_must_be_allowed_and_fences_it(cluster):
     producer = begin(cluster)
-    with finds(Kind.PARTIAL_COMMIT, "billing"):
-        assert cluster.end_transaction("billing")["state"] == "committed"
+    with stops(Kind.PARTIAL_COMMIT, "billing"):
+        cluster.end_transaction("billing")
+    assert invoices(cluster) == []
+    assert cluster.end_transaction("billing", allow=["partial-commit"])["state"] == "committed"
     producer.produce("orders", b"second", partition=0)
     with pytest.raises(KafkaException, match="_FENCED"):
         producer.commit_transaction(30)
     assert invoices(cluster) == [b"first"]
 
 
-def test_a_commit_does_not_warn_about_a_killed_producer(cluster):
+def test_a_commit_for_a_killed_producer(cluster):
     predecessor = begin(cluster)
     subprocess.run([sys.executable, "-c", APPLICATION, cluster.bootstrap_servers], check=True, timeout=60)
     with warnings.catch_warnings(action="error", category=KlammWarning):
@@ -92,7 +94,7 @@ def test_a_running_producer_is_found_in_a_restarted_child_process(tmp_path):
         begin(cluster).abort_transaction(30)
         cluster.node(1, "restart")
         producer = begin(cluster)
-        with finds(Kind.PARTIAL_COMMIT):
+        with stops(Kind.PARTIAL_COMMIT):
             cluster.end_transaction("billing")
         assert producer.flush(30) == 0
 

@@ -68,7 +68,7 @@ def test_what_is_held_keeps_its_order(cluster, client, keys, side, appended):
     with cluster.fault(**keys, api="Produce", side=side) as fault:
         sent = [send(client) for _ in range(3)]
         assert cluster.wait(fault=fault)["hits"] == 1
-        assert cluster.wait(topic="t", records=appended)["records"] == appended
+        assert cluster.wait(topic="t", records=appended, max_records=appended)["records"] == appended
     assert [offset(client, each) for each in sent] == [0, 1, 2]
 
 

@@ -322,6 +322,7 @@ def register_broker(cluster, node_id):
     async def control(order, **_):
         await order.run_on_any_broker(work)
         await order.wait_for_metadata()
+        return {"deleted": {}}
 
     with mock.patch("klamm.control.dispatch.function_of", lambda _: control):
         cluster.control("reset")

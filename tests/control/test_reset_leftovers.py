@@ -1,7 +1,6 @@
 """What a reset keeps or ends from earlier tests: undeclared topics, pending requests, outages and shared failures."""
 
 import asyncio
-import re
 import subprocess
 import sys
 import threading
@@ -249,10 +248,13 @@ class TestReset:
     def test_it(self, empty, frozen, klamm_session_cluster):
         klamm_session_cluster.reset()
         klamm_session_cluster.reset()
+        assert "node 1 is paused" in klamm_session_cluster.report(timeout=0)["text"]
 
 class TestRestore:
     def test_it(self, empty, down, klamm_session_cluster):
         klamm_session_cluster.restore(empty)
+        assert not klamm_session_cluster.nodes[1].is_running
+        klamm_session_cluster.end_outage()
 
 class TestTeardown:
     def test_it(self, tidy):
@@ -261,18 +263,15 @@ class TestTeardown:
 def test_own_failure(klamm_session_cluster):
     klamm_session_cluster.node(1, "pause")
     klamm_session_cluster.reset()
+    assert klamm_session_cluster.topics() == []
 """
 
 
-def test_a_reset_says_that_it_ends_the_failure_of_a_shared_fixture(tmp_path):
+def test_the_failure_of_a_shared_fixture_outlasts_a_reset(tmp_path):
     (tmp_path / "test_suite.py").write_text(SUITE)
     command = [sys.executable, "-m", "pytest", "-W", "error::klamm.testing.KlammWarning"]
     output = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False).stdout
-    assert "4 passed, 2 warnings" in output
-    assert re.findall(r"\w+ has ended .*?(?=, which was set up)", output) == [
-        "reset has ended the pause of node 1",
-        "restore has ended the outage",
-    ]
+    assert "= 4 passed in " in output, output
 
 
 # -- memory --

@@ -54,13 +54,13 @@ def test_a_member_is_expelled_before_or_after_its_commit(process):
 
 
 def test_the_request_and_the_wait_go_on_only_after_the_control(cluster, client):
-    with cluster.fault("run", api="Produce", control="wait topic=gate records=0 timeout=60") as rule:
+    with cluster.fault("run", api="Produce", control="wait topic=gate timeout=60") as rule:
         sent = [send(client) for _ in range(3)]
         wait_until(lambda: rule.hits)
         with pytest.raises(ControlError, match="1 still lack the end of the control"):
             cluster.wait(fault=rule, timeout=0)
         assert cluster.records("t") == []
-        cluster.create_topic("gate")
+        cluster.produce("gate", "open")
         cluster.wait(fault=rule)
         assert [offset(client, each) for each in sent] == [0, 1, 2]
 
@@ -123,12 +123,13 @@ def test_a_startup_rule_runs_again_after_a_reset(process):
             cluster.reset()
 
 
-@pytest.mark.filterwarnings("ignore:fault 1 .* never applied")
 def test_the_failure_of_a_startup_rule_is_kept_over_a_reset():
     with Cluster(faults=["api=ListGroups,do=run,control=expel nobody"]) as cluster:
         listed(cluster)
         cluster.reset()
         assert "nobody" in cluster.wait(fault=1, hits=0)["failure"]
+        with pytest.raises(AssertionError, match="its control failed"):
+            cluster.stop()
     with pytest.raises(RuntimeError, match="expel needs the argument group"):
         Cluster(faults=["do=run,control=expel"]).start()
 

@@ -6,9 +6,8 @@ from urllib.request import urlopen
 
 import pytest
 
-from klamm.findings import Kind
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse
-from klamm.testing import Cluster, ControlError
+from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
 from tests.control.members import member
 from tests.control.test_absence import deliver
@@ -83,8 +82,10 @@ def test_unread_input_is_that_of_the_test_or_its_fixture(cluster, own):
         test("wait", group="g", lag=0)
         assert test.warnings == []
         own.begin(kind="fixture")("produce", topic="a", value="tea")
-        test("wait", group="g", lag=0)
-        assert len(test.warnings) == 1
+        with pytest.raises(HTTPError) as raised:
+            test("wait", group="g", lag=0, timeout=0)
+        with raised.value:
+            assert "nobody has read" in json.load(raised.value)["error"]
 
 
 @pytest.mark.parametrize("by_rule", [False, True])
@@ -151,19 +152,6 @@ def test_a_wrong_scope_is_refused(own, scope, status):
         own("end_scope", scope=scope)
     with raised.value:
         assert raised.value.code == status
-
-
-def test_a_kind_that_stops_fails_its_control_or_the_end_of_its_test(monkeypatch):
-    for kind in Kind.ZERO_MINIMUM, Kind.EARLY_CHECK:
-        monkeypatch.setattr(kind, "stops", True)
-    with Cluster() as cluster:
-        cluster.produce("a", "tea")
-        with pytest.raises(ControlError, match="max_records=0"):
-            cluster.wait(topic="a", records=0)
-        cluster.wait(topic="b", max_records=0)
-        deliver(cluster, "b")
-        with pytest.raises(AssertionError, match="b-0"):
-            cluster.stop()
 
 
 def test_the_block_of_a_cleared_rule_may_end_after_its_cluster(cluster):

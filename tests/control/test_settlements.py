@@ -1,7 +1,7 @@
 """The `settlements` control, and the hint of a wait for lag when a share group's record was dropped."""
 
 import warnings
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 
 import pytest
 
@@ -11,7 +11,7 @@ from klamm.kproto import errors
 from klamm.server.shares import settlement_log
 from klamm.testing import Cluster, ControlError
 from klamm.testing.wire import WireClient
-from tests.finding_kinds import finds
+from tests.finding_kinds import finds, stops
 from tests.server.shares.share_member import ACCEPT, REJECT, RELEASE, ShareMember, topic_id_of
 
 pytestmark = pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
@@ -112,23 +112,22 @@ def test_the_latest_outcome_counts_after_a_seek(cluster):
     assert outcomes(cluster) == [(0, "rejected", 1)]
 
 
-def test_a_wait_for_lag_hints_once_at_each_dropped_record(cluster):
+@pytest.mark.parametrize("excuse", [None, "settlements", "dead letter", "allow", "another topic"])
+def test_a_dropped_record_fails_the_end_of_a_test_that_has_waited_for_it(cluster, excuse):
     cluster.produce("t", values=["a", "b"])
     settle(cluster, RELEASE, RELEASE)
-    with warnings.catch_warnings(record=True) as caught:  # the filter makes every warning but a hint an error
-        cluster.wait(group="g", topic="dlq.t", lag=0)
-        assert not caught
-        cluster.wait(group="g", lag=0)
-        cluster.wait(group="g", lag=0)
-        cluster.produce("t", "c")
-        settle(cluster, RELEASE, RELEASE)
-        assert cluster.settlements("g")["dropped"] == 3
-        cluster.wait(group="g", lag=0)
-    (hint,) = [str(each.message) for each in caught]
-    assert "dropped offset 0 of t-0 after 2 delivery attempts, and 1 more" in hint
+    topic, allow = "dlq.t" if excuse == "another topic" else None, ["dropped-record"] * (excuse == "allow")
+    cluster.wait(group="g", topic=topic, lag=0, allow=allow)
+    if excuse == "settlements":
+        assert cluster.settlements("g")["dropped"] == 2
+    elif excuse == "dead letter":
+        cluster.produce("dlq.t", "a")
+    dropped = stops(Kind.DROPPED_RECORD, "dropped offset 0 of t-0 after 2 delivery attempts, and 1 more")
+    with nullcontext() if excuse else dropped:
+        cluster.stop()
 
 
-def test_a_dead_letter_is_listed_without_a_hint():
+def test_a_dead_letter_is_listed_without_a_finding():
     with new_cluster(settings={"errors.deadletterqueue.topic.name": "dlq.t"}) as cluster:
         start_at_0(cluster)
         cluster.produce("t", "a")

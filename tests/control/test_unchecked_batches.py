@@ -1,27 +1,27 @@
-"""A `corrupt` rule whose consumer checks no CRC gets a hint."""
+"""A `corrupt` rule whose consumer checks no CRC fails its test."""
 
-import warnings
-from contextlib import closing
+from contextlib import closing, nullcontext
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from compat.harness.waiting import wait_until
+from klamm.findings import Kind
 from klamm.testing import Cluster
+from tests.finding_kinds import stops
 
 
-@pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
-@pytest.mark.parametrize(("checks", "process"), [(False, False), (True, False), (False, True)])
-def test_only_a_consumer_that_reads_past_the_batch_gets_a_hint(checks, process):
-    with Cluster(process=process) as cluster, warnings.catch_warnings(record=True) as caught:
+@pytest.mark.parametrize(
+    ("checks", "process", "ending"), [(False, False, "clear"), (True, False, "clear"), (False, True, "stop")]
+)
+def test_only_a_consumer_that_reads_past_the_batch_fails(checks, process, ending):
+    with Cluster(process=process, faults=["do=corrupt"]) as cluster:
         cluster.produce("t", "a")
         cluster.produce("t", "b")
         config = {"group.id": "g", "check.crcs": checks, "fetch.wait.max.ms": 10, "fetch.error.backoff.ms": 0}
-        with closing(Consumer(cluster.client_config | config)) as consumer, cluster.fault("corrupt") as fault:
+        with closing(Consumer(cluster.client_config | config)) as consumer:
             consumer.assign([TopicPartition("t", 0, 0)])
-            wait_until(lambda: (message := consumer.poll(0.05)) is not None and message.value() == b"b")
-            wait_until(lambda: len(cluster.requests("Fetch")) > 2)
-            assert fault.hits == 1
-    hints = [str(each.message) for each in caught]
-    assert len(hints) == (not checks)
-    assert all("read past the corrupt batch in t-0" in each and "check.crcs=true" in each for each in hints)
+            assert bool(consumer.poll(30).error()) == checks
+            wait_until(lambda: checks or len(cluster.requests("Fetch")) > 2)
+        with nullcontext() if checks else stops(Kind.UNNOTICED_CORRUPTION, "t-0", "check.crcs=true"):
+            getattr(cluster, ending)()

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from klamm.control.units import doubt_about_seconds
-from klamm.testing import Cluster, ControlError
+from klamm.testing import Cluster, ControlError, KlammWarning
 
 pytestmark = pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
 
@@ -38,8 +38,8 @@ def test_usual_seconds_are_not_doubted(value):
     ],
     ids=["timeout", "predicate", "application", "advance", "delay"],
 )
-def test_a_bare_number_gets_one_hint(cluster, call, bare, with_unit):
-    with warnings.catch_warnings(record=True) as caught:
+def test_a_bare_number_gets_one_warning(cluster, call, bare, with_unit):
+    with warnings.catch_warnings(record=True, action="always", category=KlammWarning) as caught:
         call(cluster, with_unit)
         assert not caught
         call(cluster, bare)

@@ -1,6 +1,6 @@
-"""A wait for lag says so if the group has no lag only because it has read nothing."""
+"""A wait for lag does not pass if the group has no lag only because it has read nothing."""
 
-import warnings
+import re
 from contextlib import closing
 
 import pytest
@@ -9,7 +9,7 @@ from confluent_kafka.admin import AdminClient, OffsetSpec
 from kafka import KafkaConsumer
 
 from compat.harness.waiting import wait_until
-from klamm.testing import Cluster, ControlError, KlammWarning
+from klamm.testing import Cluster, ControlError
 from tests.control.members import member, produce
 
 
@@ -19,30 +19,27 @@ def cluster():
         yield cluster
 
 
-def hints(cluster, **arguments):
-    """Wait for the lag, with a filter that makes warnings errors but not hints, and return the kinds shown."""
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("error", KlammWarning)
-        cluster.wait(group="g", lag=0, **arguments)
-    return " ".join(each.message.kind for each in caught if each.category is KlammWarning)
-
-
-@pytest.fixture(autouse=True)
-def without_the_option(monkeypatch):
-    monkeypatch.delenv("KLAMM_FAIL_ON_WARNINGS", raising=False)
+def finding(cluster, **arguments):
+    """Wait for the lag, and return the kind of finding that fails that, or ""."""
+    cluster.wait(group="g", lag=0, allow=["unread-input", "skipped-input"], **arguments)
+    try:
+        cluster.wait(group="g", lag=0, timeout=0, **arguments)
+    except ControlError as error:
+        return re.search(r'allow=\["(.*)"\]', str(error))[1]
+    return ""
 
 
 def test_a_group_that_reads_another_topic(cluster):
     with member(cluster, topic="refunds"):
-        assert hints(cluster) == ""  # declared records do not count
+        assert finding(cluster) == ""  # declared records do not count
         cluster.produce("orders", "aborted", transaction="aborted")
-        assert hints(cluster) == ""
+        assert finding(cluster) == ""
         cluster.produce("orders", "tea")
         cluster.wait(topic="orders")  # counting is not reading
-        assert hints(cluster) == "unread-input"
-        assert hints(cluster, topic="refunds") == ""
+        assert finding(cluster) == "unread-input"
+        assert finding(cluster, topic="refunds") == ""
         cluster.produce("refunds", "tea")
-        assert hints(cluster) == ""  # the orders may be reference data
+        assert finding(cluster) == ""  # the orders may be reference data
 
 
 @pytest.mark.parametrize("reader", ["group", "control", "reset", "delete_records"])
@@ -56,7 +53,7 @@ def test_an_input_that_someone_else_has_handled(cluster, reader):
     else:
         cluster.control("records" if reader == "control" else reader, topic="orders")
     with member(cluster, topic="refunds"):
-        assert hints(cluster) == ""
+        assert finding(cluster) == ""
 
 
 @pytest.mark.parametrize("topic", [None, "orders"])
@@ -69,7 +66,7 @@ def test_an_input_that_has_expired(cluster, topic):
         wait_until(lambda: (own.poll(10), own.assignment())[1])
         assert own.position(*own.assignment()) == 1
         own.commit()
-    assert hints(cluster, topic=topic) == "unread-input"
+    assert finding(cluster, topic=topic) == "unread-input"
 
 
 @pytest.mark.parametrize("mover", ["seek", "admin"])
@@ -82,7 +79,7 @@ def test_a_group_that_the_test_has_moved_to_the_end(cluster, mover):
     else:
         offsets = ConsumerGroupTopicPartitions("g", [TopicPartition("orders", 0, end)])
         admin.alter_consumer_group_offsets([offsets])["g"].result(30)
-    assert hints(cluster) == ""
+    assert finding(cluster) == ""
 
 
 def test_another_consumers_fetch_does_not_hide_skipped_records(cluster):
@@ -93,17 +90,27 @@ def test_another_consumers_fetch_does_not_hide_skipped_records(cluster):
         wait_until(lambda: (skipper.poll(10), skipper.assignment())[1])
         skipper.position(*skipper.assignment())
         skipper.commit()
-    assert hints(cluster) == "maybe-skipped-input"
+    assert finding(cluster) == "skipped-input"
+
+
+def test_a_group_may_skip_the_records_of_an_earlier_test(cluster):
+    produce(cluster, "orders", "tea")
+    scope = cluster.control("begin_scope")["scope"]
+    with closing(KafkaConsumer("orders", group_id="g", **cluster.kafka_python_config)) as skipper:
+        wait_until(lambda: (skipper.poll(10), skipper.assignment())[1])
+        skipper.position(*skipper.assignment())
+        skipper.commit()
+    assert cluster.control("wait", group="g", lag=0, scope=scope)["lag"] == 0
 
 
 def test_a_similar_topic_that_is_empty_or_is_read_is_no_mistake(cluster):
     cluster.create_topic("order")
     with member(cluster, topic="order"):
-        assert hints(cluster) == ""
+        assert finding(cluster) == ""
         produce(cluster, "orders", "tea")
         with member(cluster, "other", "orders") as other:
             wait_until(lambda: other.values)
-        assert hints(cluster) == ""
+        assert finding(cluster) == ""
 
 
 def test_a_timeout_tells_a_group_that_does_not_commit_from_one_that_does_not_read(cluster):

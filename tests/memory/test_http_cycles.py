@@ -117,7 +117,12 @@ CONTROL_WORK = {
         node.ask("POST", "/control/wait", {"group": "g", "members": 1, "timeout": "50ms"}, "control"),
     ),
     "records": _calls(("records", {"topic": "t"})),
-    "recheck": _calls(("records", {"topic": "t", "where": {"key": "nobody"}, "count": 0}), ("recheck", {})),
+    "expect": _calls(
+        ("produce", {"topic": "expected", "value": "tea"}),
+        ("expect", {"topic": "expected", "records": [{"value": "tea"}], "during": "1ms"}),
+        ("delete_topic", {"topic": "expected"}),
+    ),
+    "recheck": _calls(("wait", {"topic": "absent", "max_records": 0}), ("recheck", {})),
     "offsets": _calls(("offsets", {"group": "g"})),
     "settlements": _calls(
         ("seek", {"group": "s", "topic": "t", "to": "latest", "type": "share"}), ("settlements", {"group": "s"})

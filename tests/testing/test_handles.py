@@ -7,7 +7,7 @@ import pytest
 from klamm.testing import Cluster
 
 
-@pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
+@pytest.mark.filterwarnings("always::klamm.testing.KlammWarning")
 def test_only_a_handle_of_another_cluster_gets_a_hint():
     with Cluster() as one, Cluster() as other, warnings.catch_warnings(record=True) as caught:
         for owner in (other, one):

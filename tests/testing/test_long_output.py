@@ -16,7 +16,7 @@ def test_many_short_lines_are_all_kept():
     assert (kept.text, kept.dropped) == ("".join(lines), 0)
 
 
-@pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
+@pytest.mark.filterwarnings("always::klamm.testing.KlammWarning")
 def test_an_output_that_was_cut_says_so(monkeypatch):
     monkeypatch.setattr(output, "KEPT_MAX", 10_000)
     monkeypatch.setattr(output, "_RECENT_CHUNKS", 3)

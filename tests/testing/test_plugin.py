@@ -24,7 +24,8 @@ def loaders():
 
 def test_without_a_cluster(pytestconfig):
     assert not pytestconfig.pluginmanager.has_plugin("klamm-sections")
-    assert sorted(loaders()) == ["klamm", "klamm.testing", "klamm.testing.plugin", "klamm.testing.plugin_watcher"]
+    assert sorted(loaders())[:2] == ["klamm", "klamm.testing"]
+    assert sorted(loaders())[2:] == [f"klamm.testing.plugin{part}" for part in ("", "_summary", "_watcher")]
 
 def test_with_a_cluster(klamm_cluster):
     klamm_cluster.report()
@@ -182,6 +183,7 @@ FAILURES = {
     },
     "test_shared_report": "assert False",
     "test_marked_never": "fault 1 (api=Heartbeat do=error error=FENCED_INSTANCE_ID) never applied",
+    "test_own_rule_of_the_start": "never applied",
     "test_own_never": "fault 1 (do=hold) never applied",
     "test_own_report": "assert not 82",
     "test_last": "fault 2 (api=EndTxn do=count) never applied",
@@ -340,7 +342,7 @@ def test_async_with_needs_no_loop_of_asyncio() -> None:
 )
 def test_a_report_has_the_first_request_of_a_test_and_none_of_the_previous_test(monkeypatch, step_ns):
     """Tests on a shared cluster can follow each other within one millisecond, or one step of the wall clock."""
-    watcher = PytestWatcher(pytest.PytestPluginManager(), lambda _: [])
+    watcher = PytestWatcher(pytest.PytestPluginManager(), lambda _: [], lambda _: [], [])
     with Cluster() as cluster:
         watcher.started(cluster)
         monkeypatch.setattr(real_time, "time_ns", lambda: time.time_ns() // step_ns * step_ns)

@@ -310,7 +310,7 @@ def test_a_function_that_cannot_run_says_so(cluster):
         cluster.run(trio.sleep, 1).wait()
 
 
-def test_a_task_that_has_died_unseen_causes_a_warning_that_never_fails(cluster, monkeypatch):
+def test_a_task_that_has_died_unseen_causes_a_warning(cluster, monkeypatch):
     has_left = threading.Event()
 
     async def consume():
@@ -326,7 +326,7 @@ def test_a_task_that_has_died_unseen_causes_a_warning_that_never_fails(cluster, 
     monkeypatch.setattr("klamm.testing.applications.application._CLEANUP_S", 0)
     cluster.produce("t", "tea")
     with warnings.catch_warnings(record=True) as shown:
-        warnings.simplefilter("error", KlammWarning)
+        warnings.simplefilter("always", KlammWarning)
         with cluster.run(main):
             has_left.wait()
     assert ["had left group g" in str(each.message) for each in shown] == [True]

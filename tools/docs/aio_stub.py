@@ -18,8 +18,8 @@ _HEADER: Final = """\
 # ruff: noqa: E501
 # fmt: off
 
-from collections.abc import Callable, Coroutine, Generator, Iterable
-from typing import Any, Literal, Unpack, overload
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable
+from typing import Any, Literal, TypeVar, Unpack, overload
 
 from klamm.control import results
 from klamm.control.declarations import (
@@ -29,11 +29,13 @@ from klamm.control.declarations import (
     GroupType,
     Instant,
     Keep,
+    Kinds,
     NodeAction,
     Position,
     RecordData,
     RecordFields,
     RecordHeaders,
+    RecordPattern,
     RuleKeys,
     SchemaChoice,
     Settings,
@@ -44,6 +46,7 @@ from klamm.schemas.record_json import DecodedRecord
 from klamm.testing.faults import Fault
 
 METHODS: tuple[str, ...]
+_R = TypeVar("_R")
 
 class PendingFault(Coroutine[Any, Any, Fault]):
     def __await__(self) -> Generator[Any, None, Fault]: ...
@@ -55,6 +58,10 @@ class PendingFault(Coroutine[Any, Any, Fault]):
 
 class AsyncControls:
     def __init__(self, cluster: Any) -> None: ...
+    @overload
+    async def until(self, condition: Callable[[], Awaitable[_R | None]], *, timeout: Duration | None=None) -> _R: ...
+    @overload
+    async def until(self, condition: Callable[[], _R | None], *, timeout: Duration | None=None) -> _R: ...
 """
 
 

@@ -14,7 +14,7 @@ from tools.docs.markdown import document, paragraph, table
 
 _INTRODUCTION: Final = """\
 A control changes a running cluster, inspects it, or waits for it. A control returns once it has taken effect on all
-running nodes. For an introduction, see [Waiting and inspecting](../guides/controls.md).
+running nodes. For an introduction, see [Checking the result](../guides/controls.md).
 
 | From | Call |
 | --- | --- |
@@ -34,6 +34,7 @@ cluster is not left half changed."""
 _RULES: Final = {
     "reset": "reset.md",
     "produce": "test-data.md#writing-records",
+    "expect": "testing.md#expect",
     "wait": "testing.md#waits",
     "records": "test-data.md#reading-records",
     "requests": "reports.md#the-request-log",
@@ -67,6 +68,7 @@ _TYPES: Final = {
     "RecordData": "bytes, string or JSON value",
     "Iterable[RecordData]": "list",
     "Iterable[RecordFields]": "list of mappings",
+    "Iterable[RecordPattern]": "list of mappings",
     "RecordHeaders": "mapping, or list of pairs",
     "RecordFilter": "mapping or function",
     "SchemaChoice": "[schema selector](../guides/schemas.md#choosing-a-schema)",

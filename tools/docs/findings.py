@@ -11,14 +11,15 @@ _INTRODUCTION: Final = """\
 If the evidence shows what is right, klamm does that. If it only shows a mistake, klamm refuses before it changes
 anything, and the message names the cause and the kind of finding. A command then exits with status 1. Where correct use
 can look the same, klamm only warns. In a test, a kind that stops fails the test, and the other kinds are
-[warnings and hints](testing.md#warnings).
+[warnings](testing.md#warnings).
 
 To go on in spite of a finding, or to hide a warning, allow its kind:
 
 | Where | Form |
 | --- | --- |
 | a command | `--allow retention`, or `--allow retention,order` |
-| a control, or `Cluster` | `allow=["retention"]` |
+| a control, `Cluster`, or pytest's marker | `allow=["unread-input"]` |
+| a pytest project | `klamm_allow = ["unread-input"]` |
 | a seed | `allow = ["retention"]` |
 | HTTP | `"allow": ["retention"]` |"""
 

@@ -54,6 +54,12 @@ class Watcher {
     return (known.overlap ??= new Scope(cluster.controlUrl, known.run, "run")).id;
   }
 
+  /** The end of the scope checks an expectation again, so losing the scope must get a warning. */
+  expected(cluster) {
+    const known = this.#clusters.get(cluster);
+    if (known) known.run.cluster.hasRules = true;
+  }
+
   addedRule(cluster) {
     const known = this.#clusters.get(cluster);
     if (!known) return;

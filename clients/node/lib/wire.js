@@ -143,4 +143,4 @@ function camelCase(value) {
   );
 }
 
-module.exports = { camelCase, camelCaseText, isObject, parsed, toArguments, toJson, toRecord, toSpec, typesOf, wellFormed };
+module.exports = { camelCase, camelCaseText, isObject, parsed, toArguments, toData, toJson, toRecord, toSpec, typesOf, wellFormed };

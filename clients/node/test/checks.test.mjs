@@ -75,6 +75,23 @@ test("each condition can fail", async () => {
   await assert.rejects(cluster.wait({ topic: "orders", maxRecords: 0, ...slow }), { status: 409 }, "wait.max_records");
 });
 
+test("an expectation fails as an assertion", async () => {
+  const failures = await failuresOf(async () => {
+    await cluster.createTopic("bills", slow);
+    await cluster.produce("bills", { key: Buffer.from([255]), value: { inCents: 700, id: 7 }, ...slow });
+    const bill = { key: Buffer.from([255]), value: { inCents: 700 } };
+    await assert.rejects(cluster.expect("bills", [], slow), { name: "AssertionError", message: /"id": 7/ }, "expect.records");
+    await assert.rejects(cluster.expect("empty", [bill], { timeout: 100 }), { name: "AssertionError" }, "expect.topic");
+    await assert.rejects(cluster.expect("empty", [], { timeout: 100 }), /pass during/, "expect.during");
+    assert.deepEqual((await cluster.expect("bills", [bill], slow))[0].value, { inCents: 700, id: 7 });
+    await assert.rejects(cluster.expect("blils", [], { during: 1, ...slow }), /mistyped-topic/);
+    await cluster.expect("blils", [], { during: 1, allow: ["mistyped-topic"], ...slow });
+    await cluster.allow("mistyped-topic");
+    await cluster.expect("blils", [], { during: 1, ...slow });
+  });
+  assert.equal(failures, "");
+});
+
 test("each request filter can fail", async () => {
   await ping();
   assert.notEqual((await cluster.requests("ApiVersions", { clientId: "t", node: 1, ...slow })).requests.length, 0);
@@ -95,7 +112,7 @@ test("an incomplete request log is not silent", async (t) => {
   for (let count = 0; count < 150; count++) await ping("t".repeat(32_000));
   const query = (complete) => cluster.requests("ApiVersions", { clientId: "other", complete, ...slow });
   await assert.rejects(query(true), { status: 409 }, "requests.complete");
-  assert.match(await warningsOf(t, () => query(undefined)), /klamm: requests: the list is incomplete/);
+  await assert.rejects(query(undefined), /the list is incomplete/);
   assert.equal(await warningsOf(t, () => query(false)), "");
 });
 

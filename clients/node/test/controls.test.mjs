@@ -66,7 +66,7 @@ test("a fault counts its hits", async () => {
 });
 
 test("the controls of groups", async () => {
-  assert.deepEqual((await cluster.wait({ group: "billing", members: 0, ...slow })).members, []);
+  assert.deepEqual((await cluster.wait({ group: "billing", members: 0, missingOk: true, ...slow })).members, []);
   assert.deepEqual(await cluster.events("billing"), []);
   await assert.rejects(cluster.expel("billing", { clientId: "a", ...slow }), { status: 404 });
   await assert.rejects(cluster.rebalance("billing", slow), { status: 404 });

@@ -84,12 +84,12 @@ test("a failed test ends the outage of a cluster that it has detached", async ()
   await assert.rejects(cluster.endOutage(), { status: 409 });
 });
 
-test("a subtest's reset warns if it ends its parent's pause", async (t) => {
+test("a parent's pause outlasts a subtest's reset", async () => {
   const parent = watcherOf().begin(() => undefined, "parent");
   await cluster.node(1, "pause", { failover: false });
   const child = watcherOf().begin(() => undefined, "parent > child");
-  assert.match(await warningsOf(t, () => cluster.reset(slow)), /ended the pause of node 1/);
-  assert.equal(await warningsOf(t, () => cluster.reset(slow)), "");
+  await cluster.reset(slow);
+  assert.match((await cluster.report({ timeout: 0 })).text, /node 1 is paused/);
   for (const each of [child, parent]) await watcherOf().end(each, "passed");
 });
 

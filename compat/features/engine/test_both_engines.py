@@ -6,7 +6,7 @@ import asyncio
 import json
 import threading
 import warnings
-from contextlib import closing, contextmanager, nullcontext
+from contextlib import closing, contextmanager
 from urllib.request import urlopen
 
 import pytest
@@ -20,8 +20,8 @@ from klamm.client.blocking import Client
 from klamm.findings import Kind
 from klamm.system import real_time
 from klamm.testing import Cluster, ClusterError, ControlError, KlammWarning
-from tests.control.members import member
-from tests.finding_kinds import finds
+from tests.control.members import member, produce
+from tests.finding_kinds import stops
 from tests.observations.clients import kinds, make_all_mistakes
 
 pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(300)]
@@ -69,8 +69,9 @@ def test_a_wait_knows_whether_the_input_was_delivered(cluster):
     cluster.create_topic("refunds")
     cluster.produce("orders", "tea")
     with member(cluster, topic="refunds"):
-        with finds(Kind.UNREAD_INPUT, "orders"):
-            cluster.wait(group="g", lag=0)
+        cluster.wait(group="g")
+        with stops(Kind.UNREAD_INPUT, "orders"):
+            cluster.wait(group="g", lag=0, timeout=5)
         with member(cluster, "other", "orders") as other:
             wait_until(lambda: other.values)
         with warnings.catch_warnings(record=True, action="always", category=KlammWarning) as given:
@@ -103,8 +104,10 @@ def test_arranging_and_asserting(cluster):
 
 
 def end_running_transaction(cluster, *, commit):
-    with finds(Kind.PARTIAL_COMMIT) if commit else nullcontext():
-        cluster.end_transaction("billing", commit=commit)
+    if commit:
+        with stops(Kind.PARTIAL_COMMIT):
+            cluster.end_transaction("billing")
+    cluster.end_transaction("billing", commit=commit, allow=["partial-commit"])
 
 
 @pytest.mark.parametrize("commit", [False, True])
@@ -195,7 +198,7 @@ def test_a_topic_is_created_once(cluster, repetition):
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
 def test_waits_for_a_group_and_expels(cluster, protocol):
     config = {"group.protocol": protocol, "auto.offset.reset": "latest"}
-    cluster.wait(group="g", members=0)  # Kafka first has to create and load __consumer_offsets
+    cluster.wait(group="g", members=0, missing_ok=True)  # Kafka first has to create and load __consumer_offsets
     with pytest.raises(ControlError, match="group g does not exist"):
         cluster.wait(group="g", timeout=0.3)
     with consuming(cluster, "g", **config) as first, consuming(cluster, "g", **config, **{"client.id": "b"}) as second:
@@ -414,3 +417,17 @@ def test_consumers_get_the_records_of_each_next_test(engine):
         finally:
             stopped.set()
             thread.join()
+
+
+def test_expect(cluster):
+    cluster.create_topic("invoices")
+    cluster.produce("orders", "tea", transaction="committed")
+    cluster.produce("prices", "3")
+    with pytest.raises(AssertionError, match="nobody has read the input"):
+        cluster.expect("invoices", [], timeout=3)
+    with member(cluster, "billing", "orders") as billing:
+        assert cluster.expect("invoices", []) == [] and billing.values == [b"tea"]
+        assert cluster.expect("prices", [{"value": "3"}])[0].key is None  # not the declared record
+        produce(cluster, "invoices", "late")
+    with pytest.raises(AssertionError, match=r'"late"} at offset 0 of invoices-0'):
+        cluster.recheck()

@@ -21,7 +21,7 @@ GO = ROOT / "clients/go"
 
 JAVA_BUILDERS = {"produce": "Batch", "records": "RecordQuery", "requests": "RequestQuery"}
 """The controls whose arguments come from a builder, with its class."""
-CHECKS = {"wait", "records", "requests"}
+CHECKS = {"expect", "wait", "records", "requests"}
 """The controls with which a test states a condition or a filter. `fault` checks too, with each of its actions."""
 OTHER_CONTROLS = {
     "add_partitions", "advance", "clear", "compact", "create_topic", "delete_records", "delete_topic", "end_outage",
@@ -90,8 +90,14 @@ def test_controls(read):
     assert offered.keys() == CONTROLS.keys()
     declared = {(name, each.name) for name, control in CONTROLS.items() for each in control.parameters}
     differences = declared ^ {(name, argument) for name, arguments in offered.items() for argument in arguments}
-    # Every control has a timeout, and only packages pass the others.
-    undeclared = {"timeout", "scope", "types", *(flag for control in CONTROLS.values() for flag in control.flags)}
+    # Every control has a timeout and `allow`, and only packages pass the others.
+    undeclared = {
+        "timeout",
+        "allow",
+        "scope",
+        "types",
+        *(flag for control in CONTROLS.values() for flag in control.flags),
+    }
     assert {each for each in differences if each[0] != "fault" and each[1] not in undeclared} == set()
 
 

@@ -139,7 +139,7 @@ def test_the_guides_recipes_tell_a_buggy_listener_from_a_correct_one(tmp_path):
     shutil.copytree(PROJECTS / "spring-recipes", tmp_path, dirs_exist_ok=True)
     starters = [f"org.springframework.boot:spring-boot-starter-{name}" for name in ("test", "json")]
     output = Maven(tmp_path).test("3.5.7", [*starters, SPRING, KLAMM])
-    assert passed(tmp_path) == 4
+    assert passed(tmp_path) == 3
     assert "klamm: " not in output
 
 

@@ -35,15 +35,15 @@ BUGS = {
 }
 """A pattern in the source of the application in Python, and its replacement."""
 SYMPTOMS = {
-    "lost_response": r"\[tea, tea\]",
+    "lost_response": r"\[tea, tea\]|more often than expected",
     "death_at_a_record": r"got 0|got \[tea\]",
     "failed_commit": r"\[tea, tea\]",
     "moved_leader": "has 1 of 2 committed records",
-    "isolated_leader": r"got \[\]",
+    "isolated_leader": r"got \[\]|has 0 of 1 expected|does not exist",
     "frozen_broker": "check_health is still running",
     "retention": r"\[tea, rice\]|has a lag of [12]",
-    "transaction_timeout": r"got \[\]",
-    "poison_record": r"got \[\]",
+    "transaction_timeout": r"got \[\]|has 0 of 1 expected|does not exist",
+    "poison_record": r"got \[\]|has 0 of 1 expected|does not exist",
     "released_record": r"got \[\{oops, tea\]",
 }
 LACKING = {

@@ -87,7 +87,7 @@ async def fault(call: ControlCall, /, *, do: str, has_handle: bool = False, **ke
     if len(ledger.active) >= _RULES_MAX:
         raise ControlError(CONFLICT, f"there are {_RULES_MAX} fault rules already: clear some")
     if doubt := doubt_about_delay(keys.get("ms")):
-        call.add_finding(Kind.DURATION_UNIT, f"fault: {doubt}")
+        call.add_finding(Kind.TIME_UNIT, f"fault: {doubt}")
     ledger.add(rule)
     ledger.uses[rule.id] = RuleUse(call.scope, has_handle=has_handle)
     await ledger.install(call.cluster)
@@ -140,7 +140,7 @@ async def clear(call: ControlCall, *, id: int | None, is_judged: bool = False) -
     if any(map(ledger.runs.is_running, chosen)):
         call.waits_for("the rule is removed, but its control is still running")
         await ledger.runs.end(chosen, is_reset=False)
-    await _hint_at_unchecked(call, chosen)
+    await find_unchecked(call, chosen)
     ledger.note_shown(rule.id for rule in chosen)
     for rule in chosen if is_judged else ():
         ledger.uses.pop(rule.id, None)
@@ -180,13 +180,13 @@ async def wait_for_hits(call: ControlCall, fault_id: int, hits: int, *, excuses:
         raise NotYet(state["text"] + unfinished, state)
 
     state = await call.retry(attempt)
-    await _hint_at_unchecked(call, [rule])
+    await find_unchecked(call, [rule])
     ledger.note_shown([rule.id], excuses=excuses)
     return state
 
 
-async def _hint_at_unchecked(call: ControlCall, chosen: Sequence[Rule]) -> None:
-    """Add a hint for each `corrupt` rule whose hit a consumer has not noticed."""
+async def find_unchecked(call: ControlCall, chosen: Sequence[Rule]) -> None:
+    """Add a finding for each `corrupt` rule whose hit a consumer has not noticed."""
     for rule in chosen:
         if rule.do == rules.CORRUPT and rule.applied:
             for text in list(filter(None, await call.cluster.run_even_if_paused(_take_unchecked, rule.id)))[:1]:

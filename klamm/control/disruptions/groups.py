@@ -58,7 +58,7 @@ async def events(call: ControlCall, *, group: str | None, unasked_since: float |
     rows = await group_events(call.cluster, group)
     if await has_dropped_events(call.cluster):
         call.add_finding(
-            Kind.LOST_BEGINNING,
+            Kind.PARTIAL_LIST,
             "events: the list may lack its beginning, because the brokers keep only the latest events",
         )
     if group is not None and not rows:

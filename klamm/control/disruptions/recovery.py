@@ -1,16 +1,18 @@
 """The `recover` control, which ends pauses and isolations, and replaces an expired certificate.
 
-`reset` and `restore` use it too, and also end an outage. The end of a scope undoes only that scope's failures.
+`reset` and `restore` use it too, and also end an outage. A wider scope's failures are caused again afterwards.
+The end of a scope undoes only that scope's failures.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from klamm.control.disruptions.certificates import Rotations, end_expiry
 from klamm.control.scopes import Lifetime, Scope
 from klamm.findings import Kind
+from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
     import asyncio
@@ -18,6 +20,15 @@ if TYPE_CHECKING:
     from klamm.control import results
     from klamm.control.call import ControlCall, ControlledCluster
     from klamm.control.controlled_nodes import ControlledNode
+
+
+class _Failure(NamedTuple):
+    """A failure, and the control that causes it."""
+
+    name: str
+    lifetime: Lifetime
+    control: str
+    arguments: dict[str, object]
 
 
 class Outage:
@@ -54,15 +65,15 @@ async def release_all(call: ControlCall) -> None:
 
 
 def hint_at_shared_failures(call: ControlCall, control: str) -> None:
-    """Say which failures from outside the call's scope `control` is about to end."""
-    test_ended_ms = call.cluster.scopes.test_ended_ms
-    ended = [name for name, each in _failures(call.cluster).items() if is_relied_on(each, call.scope, test_ended_ms)]
-    if ended:
-        call.add_finding(
-            Kind.ENDED_FAILURE,
-            f"{control} has ended {' and '.join(ended)}, which was set up outside this test, so the tests go on "
-            f"without it. Cause the failure after each {control}",
-        )
+    """Have the failures of a wider scope caused again after `control`. Only warn of a run's, which may be left over."""
+    for name, lifetime, cause, arguments in _failures(call.cluster):
+        if not is_relied_on(lifetime, call.scope, call.cluster.scopes.test_ended_ms):
+            continue
+        if lifetime.scope.kind == "run":
+            text = f"{control} has ended {name}, which was set up outside this test, so the tests go on without it"
+            call.add_finding(Kind.ENDED_FAILURE, f"{text}. Cause the failure after each {control}")
+        else:
+            call.afterwards.append((cause, {**arguments, "scope": lifetime.scope.id}))
 
 
 def is_relied_on(failure: Lifetime, resetting: Scope, test_ended_ms: int) -> bool:
@@ -79,17 +90,16 @@ async def recover_scope(call: ControlCall) -> None:
     await _undo(call, lambda lifetime: lifetime.scope.is_within(call.scope))
 
 
-def _failures(cluster: ControlledCluster) -> dict[str, Lifetime]:
-    """Return the failures that are in force, by their description."""
-    failures = {}
-    for node_id, disturbance in cluster.disturbed.items():
-        if kind := {"paused": "pause", "isolated": "isolation"}.get(cluster.state_of(cluster.nodes[node_id])):
-            failures[f"the {kind} of node {node_id}"] = disturbance.lifetime
+def _failures(cluster: ControlledCluster) -> Iterator[_Failure]:
+    """Yield the failures that are in force, in an order in which they can be caused."""
     if (expiry := cluster.singleton(Rotations).expiry) is not None:
-        failures["the expiry of the certificate"] = expiry
+        yield _Failure("the expiry of the certificate", expiry, "rotate_certificates", {"expired": True})
+    for node_id, disturbance in cluster.disturbed.items():
+        if action := {"paused": "pause", "isolated": "isolate"}.get(cluster.state_of(cluster.nodes[node_id])):
+            name = f"the {'pause' if action == 'pause' else 'isolation'} of node {node_id}"
+            yield _Failure(name, disturbance.lifetime, "node", {"id": node_id, "do": action})
     if (outage := cluster.singleton(Outage)).nodes_to_start(cluster) and outage.lifetime:
-        failures["the outage"] = outage.lifetime
-    return failures
+        yield _Failure("the outage", outage.lifetime, "outage", {})
 
 
 async def _undo(call: ControlCall, is_chosen: Callable[[Lifetime], bool]) -> results.Recovered:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from klamm.control.disruptions.faults import FaultLedger, RuleUse
+from klamm.control.disruptions.faults import FaultLedger, RuleUse, find_unchecked
 from klamm.findings import Finding, Kind
 
 if TYPE_CHECKING:
@@ -53,9 +53,12 @@ async def settle_rules(call: ControlCall, *, removes_all: bool, postponed: Colle
 
 
 async def judge_remaining_rules(call: ControlCall) -> None:
-    """Judge the rules that no test has owned. They may be meant for tests that have not run."""
-    ledger = call.cluster.singleton(FaultLedger)
-    await _judge(call, [ledger.known[rule_id] for rule_id in ledger.uses], only_warns=True)
+    """Judge the rules that no test has owned. In a shared cluster, they may be for tests that have not run."""
+    ledger, scopes = call.cluster.singleton(FaultLedger), call.cluster.scopes
+    is_shared = bool(scopes.test_ended_ms) or any(each.kind == "fixture" for each in scopes.open.values())
+    declared = [] if is_shared else [each for each in ledger.uses if each <= len(ledger.startup_rules)]
+    await _judge(call, [ledger.known[each] for each in declared], only_warns=False)
+    await _judge(call, [ledger.known[each] for each in ledger.uses if each not in declared], only_warns=True)
 
 
 async def _judge(call: ControlCall, rules: list[Rule], *, only_warns: bool) -> list[Rule]:
@@ -63,6 +66,7 @@ async def _judge(call: ControlCall, rules: list[Rule], *, only_warns: bool) -> l
     ledger, wrong = call.cluster.singleton(FaultLedger), []
     if rules:
         await ledger.collect_misses(call.cluster, rules)
+        await find_unchecked(call, rules)
     for rule in rules:
         use = ledger.uses.get(rule.id)  # its `with` block may have judged it meanwhile
         if use and (finding := judge_rule(ledger.describe(rule), may_be_unused=only_warns or use.may_be_unused)):

@@ -34,6 +34,8 @@ if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
 
 _REPEATS_MIN: Final = 5
+_ENDLESS_MIN: Final = 12
+"""Spring's default error handler tries a record ten times."""
 _UNEXPLAINED_MIN: Final = 3
 """How many connections must end without a reason, if other clients work. A healthy test can have one or two."""
 
@@ -88,8 +90,10 @@ class Diagnosis:
             self.causes += await self._unknown_topics()
             self.causes += await self._started_at_latest()
             self.causes += await skipped_by_share_groups(self._overview, self._entries, self._traffic)
-            if self._has_failed and not self._is_explained:
-                self.causes += [*await self._repeated_fetches(), *await self._slow_polls(), *await self._throttled()]
+            is_unexplained = self._has_failed and not self._is_explained
+            self.causes += await self._repeated_fetches(is_unexplained=is_unexplained)
+            if is_unexplained:
+                self.causes += [*await self._slow_polls(), *await self._throttled()]
         if not self._is_explained:
             has_working_client = has_requests and bool(await self._traffic.of("Metadata"))
             self.causes += self._errors.unexplained(least=_UNEXPLAINED_MIN if has_working_client else 1)
@@ -252,12 +256,14 @@ class Diagnosis:
         ]
         return list(dict.fromkeys(causes))
 
-    async def _repeated_fetches(self) -> list[str]:
+    async def _repeated_fetches(self, *, is_unexplained: bool) -> list[str]:
+        """Name a stuck consumer. Unless a failure lacks a cause, that takes more retries than any usual policy has."""
+        least = _REPEATS_MIN if is_unexplained else _ENDLESS_MIN
         return [
             f"Consumer {client_id} has fetched offset {offset} of {partition_names([key])} {count} times, and has got "
             "records each time. The application or its library may fail at that record, and retry it without end."
             for (client_id, _, key, offset), count in (await self._traffic.deliveries()).most_common(1)
-            if count >= _REPEATS_MIN
+            if count >= least
         ]
 
 

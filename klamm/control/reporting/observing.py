@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from typing import TYPE_CHECKING
 
+from klamm.control.errors import ControlError
 from klamm.control.requests.collecting import Collector
 from klamm.control.requests.listing import run_in_turns
+from klamm.kproto.errors import KafkaError
 from klamm.observations.extraction import BrokerLog, extract
 from klamm.observations.facts import Facts, merged
 from klamm.observations.own_writes import OwnWrites
@@ -32,6 +36,16 @@ async def observations(call: ControlCall, since_ms: int) -> list[Observation]:
         log = BrokerLog(node.serving.node_id, rings, has_dropped, logs[-1].topic_names, collector.stopped_s)
         parts.append(await run_in_turns(cluster.clock, extract(log, since_s, now_s)))
     return await call.run_on_any_broker(_observe, merged(parts), now_s)
+
+
+async def all_observations(call: ControlCall) -> list[Observation]:
+    """Return what the requests since the last reset show, for the summary of a run. A broken cluster shows nothing."""
+    if call.cluster.unavailable_ids or call.cluster.is_encrypted:
+        return []
+    with contextlib.suppress(TimeoutError, KafkaError, ControlError):
+        async with asyncio.timeout(call.timeout_s):
+            return await observations(call, 0)
+    return []
 
 
 def _observe(context: NodeContext, facts: Facts, now_s: float) -> Work[list[Observation]]:

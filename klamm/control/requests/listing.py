@@ -117,12 +117,11 @@ async def _collect(
     logs = [await collector.read(each, rings) for each in call.cluster.brokers if chosen in (None, each)]
     epoch_ms = collector.epoch_ms()
     dropped = sum(each.dropped for each in logs if epoch_ms + 1000 * each.complete_since_s >= wanted.since_ms)
-    if dropped and complete is not False:
+    gap_ms = max((epoch_ms + 1000 * each.complete_since_s for each in logs if each.dropped), default=0)
+    if dropped and (complete or (complete is None and gap_ms >= call.scope.heir.began_ms)):
         gap = f"requests: the list is incomplete, because {dropped} older requests were evicted from the log"
-        gap += ". Pass `api` or `since` to ask for less"
-        if complete:
-            raise ControlError(CONFLICT, gap)
-        call.add_finding(Kind.PARTIAL_LIST, f"{gap}, or complete=false to accept that")
+        way_out = "" if complete else ", or complete=false to accept that"
+        raise ControlError(CONFLICT, f"{gap}. Pass `api` or `since` to ask for less{way_out}")
     call.waits_for("the log is still being decoded: pass `api`, `client_id` or `since` to decode less")
     return logs, epoch_ms, dropped
 

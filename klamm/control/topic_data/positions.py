@@ -16,6 +16,7 @@ from klamm.control.node_context import per_engine
 from klamm.control.topic_data.topics import existing_partitions
 from klamm.control.tracking.ledger import Ledger, add_trigger
 from klamm.control.tracking.timeline import Timeline
+from klamm.control.units import refusal_of_offset
 from klamm.control.waiting.waits import catch_up_with_group, group_lags, partitions_read
 from klamm.findings import Kind
 from klamm.kproto import errors
@@ -43,6 +44,8 @@ async def seek(
 ) -> results.GroupOffsets:
     if topic is None and partition is not None:
         raise ControlError(BAD_ARGUMENT, "needs a topic if it has a partition", prefix="seek ")
+    if to.kind == "offset" and (refusal := refusal_of_offset(to.value, call.cluster.clock.time_ms())):
+        raise ControlError(BAD_ARGUMENT, refusal, prefix="seek: ")
     await catch_up_with_group(call, group, topic)
 
     async def attempt() -> None:

@@ -15,9 +15,9 @@ from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX, NodeContext
+from klamm.control.record_decoding import schemas_of
 from klamm.control.seed import DECODED_LINE_ADVICE, implied_schema_parts
 from klamm.control.topic_data.plain_rows import plain_record
-from klamm.control.topic_data.records import schemas_of
 from klamm.control.topic_data.topics import check_not_internal, existing_partitions, partitions_text
 from klamm.control.tracking.ledger import add_produced
 from klamm.findings import Kind

@@ -10,18 +10,19 @@ from itertools import groupby
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.client.reading import BULK_STEP, Consumed, Reader
+from klamm.client.reading import BULK_STEP, Reader
 from klamm.client.routing import find_topic
 from klamm.control.call import ControlCall
 from klamm.control.catching_up import finders
 from klamm.control.catching_up.barrier import catch_up
-from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError, NotYet
+from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
+from klamm.control.record_decoding import as_results, decoded, optional_schemas, schemas_of
 from klamm.control.results import Record, RecordPage
-from klamm.control.scopes import AbsenceCheck
 from klamm.control.topic_data.topics import existing_partitions
-from klamm.control.tracking.ledger import add_returned, keep_check
+from klamm.control.tracking.ledger import add_returned
 from klamm.control.waiting.counting import committed_reader, held_back
+from klamm.control.waiting.lag import hidden_records
 from klamm.findings import Finding, Kind
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
@@ -126,6 +127,8 @@ async def records(
             reason = _shortage(topic, total, wanted, progress if is_filtered else None)
             reason += await call.run_on_any_broker(held_back, list(progress.positions))
             raise NotYet(reason, {"topic": topic, "records": total})
+        if not wanted and not matching:  # the test asserts that there is none
+            await hidden_records(call, progress.positions)
         return [row for _, of_partition in sorted(matching.items()) for row in of_partition]
 
     if not cursor:
@@ -138,13 +141,11 @@ async def records(
             call.missing = NotYet(f"{call.missing.reason}; {miss.text}", call.missing.saw)
         raise
     add_returned(call.cluster, topic, found, progress.positions if where is None else None)
-    if not found:
-        keep_check(call, AbsenceCheck("records", topic, partition, where, 0, 0, progress.topic_id, progress.positions))
     if where is not None:
         from klamm.control.record_filter import doubt_about
 
         if doubt := doubt_about(where):
-            call.add_finding(Kind.ALWAYS_TRUE, f"records: {doubt}")
+            call.add_finding(Kind.DOUBTFUL_FILTER, f"records: {doubt}")
         # A wait that has ended has what it wanted, so a poison pill beside those records deserves no warning.
         if not wanted and (miss := await _doubt_about_misses(call, query, progress, has_found=bool(found))):
             call.add_finding(miss.kind, f"records: {miss.text}")
@@ -176,10 +177,10 @@ def _survey(context: NodeContext, query: _Query, progress: _Progress) -> Work[Fi
     from klamm.control.filter_survey import Survey
 
     assert query.where is not None
-    survey = Survey(schemas_of(context) if "registry" in context.services else None, query.topic, query.where)
+    survey = Survey(optional_schemas(context), query.topic, query.where)
     reader = Reader(dict.fromkeys(progress.positions, 0), progress.positions, is_committed=True, step=BULK_STEP)
     while survey.needs_more and not reader.is_done:
-        yield from survey.add(_as_results((yield from context.run(reader.read(1)))))
+        yield from survey.add(as_results((yield from context.run(reader.read(1)))))
         yield
     return (yield from survey.facts())
 
@@ -201,23 +202,12 @@ def _quoted(data: bytes | None) -> str:
     return "null" if data is None else repr(data[:1000].decode(errors="backslashreplace"))
 
 
-def schemas_of(context: NodeContext, subject: str = "decode") -> Schemas:
-    """Return the schema lookup that uses this node's Schema Registry. Raises ControlError if the registry is off."""
-    if "registry" not in context.services:
-        way_out = "start the cluster with --registry, or registry=True"
-        if subject == "decode":
-            way_out += '; for plain JSON, use decode="json"'
-        raise ControlError(CONFLICT, f"{subject} needs the Schema Registry: {way_out}")
-    return context.schemas.fresh()
-
-
-def records_after(context: NodeContext, check: AbsenceCheck) -> Work[list[Record]]:
-    """Return the matches among the first records that have arrived since a check, with their producers' timestamps.
-
-    This does not wait for a missing leader.
-    """
-    query = _Query(check.topic, check.partition, False, check.where, is_recheck=True)
-    _, rows = yield from _read(context.retrying_for(0), query, _Progress(check.topic_id, check.positions))
+def records_after(
+    context: NodeContext, topic: str, index: int | None, topic_id: bytes, positions: Mapping[TopicPartition, int]
+) -> Work[list[DecodedRecord]]:
+    """Return the first records that follow `positions`, with their producers' timestamps. This waits for no leader."""
+    query = _Query(topic, index, "json", None, is_recheck=True)
+    _, rows = yield from _read(context.retrying_for(0), query, _Progress(topic_id, positions))
     return [record for _, of_partition in sorted(rows.items()) for record in of_partition]
 
 
@@ -239,7 +229,7 @@ def _read(context: NodeContext, query: _Query, before: _Progress) -> Work[tuple[
         matcher = Matcher(schemas, query.where, blind or BlindSpots())
     rows = defaultdict[int, list[Any]](list)
     while not reader.is_done:
-        read = _as_results((yield from context.run(reader.read(1))))
+        read = as_results((yield from context.run(reader.read(1))))
         if read:
             count += len(read)
             last = read[-1]
@@ -261,29 +251,6 @@ def _selected(
     try:
         if matcher is not None:
             records = yield from matcher.matching(records)
-        return (yield from _decoded(schemas, decode, records)) if decode else records
+        return (yield from decoded(schemas, decode, records)) if decode else records
     except NoSchemaError as error:
         raise NotYet(f"the Schema Registry is not available: {error}") from None
-
-
-def _decoded(schemas: Schemas | None, decode: Decoding, records: list[Record]) -> Work[list[DecodedRecord]]:
-    from klamm.schemas.record_json import DecodedRecord, with_plain_json
-    from klamm.schemas.record_values import decode_record
-
-    rows = []
-    for record in records:
-        if schemas is None:
-            row = DecodedRecord(*record, key_schema=None, value_schema=None, error=None)
-        else:
-            yield  # applying a schema can take a whole step
-            row = yield from decode_record(schemas, *record)
-        rows.append(with_plain_json(row) if decode == "json" else row)
-    return rows
-
-
-def _as_results(consumed: list[Consumed]) -> list[Record]:
-    new = tuple.__new__  # faster than calling the class
-    return [
-        new(Record, (topic, index, record.offset, record.timestamp, record.key, record.value, record.headers))
-        for (topic, index), record, _ in consumed
-    ]

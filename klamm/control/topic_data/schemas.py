@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
-from klamm.control.topic_data.records import schemas_of
+from klamm.control.record_decoding import schemas_of
 from klamm.findings import Kind
 from klamm.schemas.files.registering import body_with_references, register
 from klamm.schemas.lookup import NoSchemaError

@@ -10,9 +10,9 @@ from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 from klamm.control.errors import NotYet
+from klamm.control.record_decoding import schemas_of
 from klamm.control.seed import Seed
 from klamm.control.topic_data import seeding
-from klamm.control.topic_data.records import schemas_of
 from klamm.schemas.files.registering import subject_path
 from klamm.schemas.lookup import NoSchemaError
 

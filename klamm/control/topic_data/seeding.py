@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 from typing import Final
@@ -13,12 +14,15 @@ from klamm.client.routing import partitions_of
 from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
 from klamm.control.node_context import NodeContext
+from klamm.control.scopes import Log
 from klamm.control.seed import UNUSED_TOPIC, NewTopic, Seed
 from klamm.control.topic_data.producing import NotedWrites, Rows, encode_rows, keep_writes, note_writes
 from klamm.control.topic_data.seed_notes import UNFINISHED, SeedNotes, digest_of, hash_of, join_hashes
 from klamm.control.topic_data.topics import DeletedTopics, create, may_grow, request_creation
+from klamm.control.tracking.ledger import Ledger
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
+from klamm.kproto.uuids import uuid_bytes
 from klamm.runtime.steps import Work
 
 log = logging.getLogger(__name__)
@@ -82,7 +86,11 @@ async def write_records(
     outcome = await call.retry(partial(call.run_on_any_broker, _produce, name, records, notes.are_stored, has_rivals))
     if outcome is None:
         return False
-    writes, hashes, refused = outcome
+    writes, hashes, counts, refused = outcome
+    declared = call.cluster.singleton(Ledger).declared_ends
+    for log_key in [each for each in declared if each.topic == name]:  # of the topic before a reset
+        del declared[log_key]
+    declared |= {Log(name, uuid_bytes(topic_id), index): count for index, count in counts.items()}
     keep_writes(call, writes)
     if notes.are_stored:
         await notes.note_records(call, name, UNFINISHED if refused else digest_of(rows.items), topic_id, hashes)
@@ -140,8 +148,8 @@ def _id_and_ends(context: NodeContext, name: str) -> Work[tuple[str, list[int]]]
 
 def _produce(
     context: NodeContext, name: str, records: Sequence[NewRecord], needs_hashes: bool, has_rivals: bool = False
-) -> Work[tuple[NotedWrites, list[str], tuple[int, str] | None] | None]:
-    """Return the writes, each partition's hashes, and the first refused record's number with the reason.
+) -> Work[tuple[NotedWrites, list[str], Counter[int], tuple[int, str] | None] | None]:
+    """Return the writes, each partition's hashes and count, and the first refused record's number with the reason.
 
     Returns None if another broker is ahead with the same records.
     """
@@ -160,4 +168,5 @@ def _produce(
             if not number % _HASHES_PER_STEP:
                 yield
     writes = NotedWrites() if refused else note_writes(context, name, records, results)
-    return writes, [join_hashes(each) for each in hashes], refused
+    counts = Counter(each.partition for each in results if not isinstance(each, KafkaError))
+    return writes, [join_hashes(each) for each in hashes], counts, refused

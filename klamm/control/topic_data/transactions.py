@@ -9,7 +9,7 @@ from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX
 from klamm.control.requests.producers import is_producer_connected
 from klamm.control.tracking.ledger import add_trigger
-from klamm.findings import Kind
+from klamm.findings import Finding, Kind, in_test
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
@@ -24,12 +24,14 @@ _ENDED_MEANWHILE: Final = (errors.INVALID_PRODUCER_ID_MAPPING, errors.INVALID_TX
 
 async def end_transaction(call: ControlCall, *, transactional_id: str, commit: bool) -> results.EndedTransaction:
     # This is checked first, because a producer may disconnect as soon as it is fenced.
-    if commit and _is_of_application(transactional_id) and await is_producer_connected(call, transactional_id):
-        call.add_finding(
-            Kind.PARTIAL_COMMIT,
-            f"end_transaction: the producer of {transactional_id} is still connected, so the commit may have published "
-            "only a part of its transaction, which Kafka never does. Kill the application first, or pass commit=false",
+    is_risky = commit and _is_of_application(transactional_id) and Kind.PARTIAL_COMMIT not in call.allowed
+    if is_risky and await is_producer_connected(call, transactional_id):
+        await call.retry(lambda: call.run_on_any_broker(_open_transaction, transactional_id))
+        text = (
+            f"the producer of {transactional_id} is still connected, so a commit could publish only a part of its "
+            "transaction, which Kafka never does. Kill the application first, or pass commit=false"
         )
+        raise ControlError(CONFLICT, in_test(Finding(Kind.PARTIAL_COMMIT, text)), prefix="end_transaction: ")
     transaction = await call.retry(lambda: call.run_on_any_broker(_open_transaction, transactional_id))
     await call.retry(lambda: call.run_on_any_broker(_end, transaction, commit))
     add_trigger(call)

@@ -221,7 +221,10 @@ async def note(
     output: str | None = None,
     has_ended: bool = False,
     event: Event | None = None,
+    is_timeout: bool = False,
 ) -> results.TimelineEntry:
+    """Add a note. With `is_timeout` or a `topic`, it stands for a wait in the test's process that has timed out."""
+    is_timeout = is_timeout or bool(topic)
     timeline = call.cluster.singleton(Timeline)
     if not is_recorded:
         if output is not None:
@@ -231,7 +234,7 @@ async def note(
             timeline.follow_applications(text, has_ended=False)
         return {"time": call.cluster.clock.time_ms(), "kind": "note", "text": text}
     timeline.follow_applications(redact(text[:_TEXT_MAX]), has_ended=has_ended)
-    ending = timeline.ended_text() if topic else ""
+    ending = timeline.ended_text() if is_timeout else ""
     if output and output.strip():
         from klamm.control.tracking.crash_output import quote
 
@@ -242,14 +245,14 @@ async def note(
         redact(text[: 2 * _TEXT_MAX])[: _TEXT_MAX - len(ending)] + ending,
         control="note",
         topic=topic,
-        status=TIMED_OUT if topic else None,  # it stands for a wait in the test's own process
+        status=TIMED_OUT if is_timeout else None,
         is_cause=is_cause,
         event=Event.ENDED if has_ended else event,
         is_explained=True,
         scope=call.scope,
     )
     timeline.entries.append(entry)
-    call.stands_for_timeout = bool(topic)
+    call.stands_for_timeout = is_timeout
     result: results.TimelineEntry = {"time": entry.time, "kind": entry.kind, "text": entry.text}
     if ending:
         result["ended"] = ending.removeprefix(ENDED_INTRO)

@@ -7,20 +7,29 @@ too.
 
 from __future__ import annotations
 
+import contextlib
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from klamm.client import offsets
 from klamm.client.completeness import partition_names
 from klamm.client.groups import Committed
 from klamm.client.operation import Operation
 from klamm.client.reading import Reader, fetch_marked, open_batch
-from klamm.client.transactions import list_ongoing
+from klamm.client.transactions import list_ongoing, list_open
+from klamm.control.errors import NotYet
 from klamm.control.waiting.counting import count_records
+from klamm.findings import Finding, Kind, in_test
 from klamm.kproto import records
+from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.control.call import ControlCall
+    from klamm.control.node_context import NodeContext
+    from klamm.runtime.steps import Work
 
 _FETCH_BYTES: Final = 1024 * 1024
 
@@ -91,6 +100,33 @@ def _without(whole: range, removed: Sequence[range]) -> list[range]:
         start = max(start, each.stop)
     parts.append(range(start, whole.stop))
     return [part for part in parts if part]
+
+
+async def hidden_records(call: ControlCall, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+    """Raise NotYet if committed records lie behind an open transaction. Return the ends of the partitions with one.
+
+    The open transaction's own records are no reason to wait: a test may be checking that they are invisible.
+    """
+    ends, hiding = await call.run_on_any_broker(_behind_transactions, list(partitions))
+    if hiding and Kind.HIDDEN_RECORDS not in call.allowed:
+        text = f"an open transaction holds back committed records in {partition_names(set(hiding))}"
+        raise NotYet(in_test(Finding(Kind.HIDDEN_RECORDS, text)))
+    return ends
+
+
+def _behind_transactions(
+    context: NodeContext, partitions: list[TopicPartition]
+) -> Work[tuple[dict[TopicPartition, int], list[TopicPartition]]]:
+    watermarks = yield from context.run(offsets.list_offsets(partitions, offsets.LATEST))
+    stable = yield from context.run(offsets.list_offsets(partitions, offsets.LATEST, is_committed=True))
+    ends, hiding = {key: end.offset for key, end in watermarks.items() if stable[key].offset < end.offset}, []
+    # A transaction that has ended, but lacks its markers, is waiting for a broker. Catching up has warned of that.
+    with contextlib.suppress(KafkaError):
+        ongoing = set((yield from context.retrying_for(0).run(list_ongoing())).values()) if ends else set()
+        for key, producer_id, first in sorted((yield from context.run(list_open(ends)))) if ongoing else ():
+            if producer_id in ongoing and (yield from context.run(_count_blocked(key, first, ends[key], ongoing))):
+                hiding.append(key)
+    return ends, hiding
 
 
 def _count_blocked(partition: TopicPartition, offset: int, end: int, ongoing: set[int]) -> Operation[int]:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterable, Mapping
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final
 
 from klamm.client.completeness import partition_names
+from klamm.client.reading import Reader
 from klamm.client.routing import find_topic
 from klamm.control import results
 from klamm.control.call import ControlCall
@@ -15,15 +17,25 @@ from klamm.control.errors import BAD_ARGUMENT, CONFLICT, NOT_FOUND, ControlError
 from klamm.control.existence import topic_names
 from klamm.control.names import are_same_dead_letters, are_siblings, is_clear_typo, misspelling_of
 from klamm.control.node_context import NodeContext
+from klamm.control.record_decoding import as_results, decoded, optional_schemas
 from klamm.control.scopes import AbsenceCheck
-from klamm.control.tracking.ledger import Ledger, keep_check, take_checks
+from klamm.control.tracking.consumers import reads_of
+from klamm.control.tracking.ledger import Ledger, inputs_of, keep_check
 from klamm.control.waiting.counting import committed_reader, count_records, held_back
+from klamm.control.waiting.holding import hold
+from klamm.control.waiting.lag import hidden_records
 from klamm.control.waiting.partitions import awaited_partitions, partitions_anywhere, partitions_with_records
 from klamm.findings import Kind
+from klamm.kproto.errors import KafkaError
 from klamm.kproto.request import TopicPartition
 from klamm.metadata.controller.topic_names import invalid_name_reason
 from klamm.runtime.steps import Work
 from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from klamm.schemas.record_json import DecodedRecord
+
+_SHOWN_OFFSETS: Final = 50
 
 
 class _Limits(NamedTuple):
@@ -69,36 +81,35 @@ async def check_max_records(
     if reason := invalid_name_reason(topic):
         raise ControlError(BAD_ARGUMENT, f"max_records needs the name of one topic. {reason}")
     limits, counted = _Limits(topic, index, least, most), _Counted()
+
+    async def count(counting: ControlCall) -> None:
+        nonlocal counted
+        counted = await _count_within(counting, limits, counted)
+
+    async def count_all() -> dict[TopicPartition, int]:
+        await count(call)
+        return await hidden_records(call, counted.positions) if counted.topic_id else {}
+
+    precedes_input = False
     if during_ms:
-        counted = await _hold(call, limits, during_ms)
-    unreplicated = await catch_up(call, finders.of_topic(topic, index))
-    counted = await _count_within(call, limits, counted)
-    if counted.topic_id:
-        has_doubt = await _warn_of_hidden_records(call, limits, list(counted.positions), unreplicated)
-    else:
-        has_doubt = await _warn_of_typo(call, topic) or await hint_at_other_topic(call, topic)
-    if has_doubt:  # one warning for the topic is enough
-        take_checks(call.scope.heir, topic)
-    else:
-        check = AbsenceCheck("wait", topic, index, None, most, counted.records, counted.topic_id, counted.positions)
-        keep_check(call, check)
+        await count(call)
+        await hold(call, during_ms, count)
+        precedes_input = await _is_input_unread(call, topic)
+    if unreplicated := await catch_up(call, finders.of_topic(topic, index)):
+        reason = f"a follower that is down or cut off holds back records in {partition_names(unreplicated)}"
+        call.add_finding(Kind.STALE_RESULT, f"wait: topic {topic} may have more than {most} records; {reason}")
+    stored = await call.retry(count_all)  # what an open transaction has written so far is not late
+    if not counted.topic_id:
+        await find_mistyped_topic(call, topic)
+    if not unreplicated:
+        positions = {**counted.positions, **stored}
+        keep_check(call, AbsenceCheck(topic, index, most, counted.records, counted.topic_id, positions, precedes_input))
     return {"topic": topic, "records": counted.records}
 
 
-async def _hold(call: ControlCall, limits: _Limits, during_ms: int) -> _Counted:
-    """Wait for the least number of records, and then keep counting until there are too many or the time is over."""
-    counted = await _count_within(call, limits, _Counted())
-    call.extend(during_ms / 1000)
-    holding = call.cluster.new_call(during_ms / 1000)
-
-    async def attempt() -> None:
-        nonlocal counted
-        counted = await _count_within(holding, limits, counted)
-        raise NotYet("the time is not over")
-
-    with contextlib.suppress(TimeoutError):
-        await holding.retry(attempt)
-    return counted
+async def _is_input_unread(call: ControlCall, topic: str) -> bool:
+    firsts = {key: offsets.start for key, offsets in inputs_of(call).items() if key[0] != topic}
+    return bool(firsts) and (reads := await reads_of(call.cluster)).is_complete and not reads.reaching(firsts)
 
 
 async def _count_within(call: ControlCall, limits: _Limits, so_far: _Counted) -> _Counted:
@@ -111,48 +122,44 @@ async def _count_within(call: ControlCall, limits: _Limits, so_far: _Counted) ->
         return _Counted()
     counted = await _await_count(call, topic, index, least, so_far)
     if counted.records > most:
-        state = {"topic": topic, "records": counted.records}
-        raise ControlError(CONFLICT, f"max_records is {most}, but topic {topic} has {counted.records}", state)
+        message = f"max_records is {most}, but topic {topic} has {counted.records}"
+        message += await _surplus(call, limits, counted)
+        raise ControlError(CONFLICT, message, {"topic": topic, "records": counted.records})
     return counted
 
 
-async def _warn_of_hidden_records(
-    call: ControlCall, limits: _Limits, partitions: list[TopicPartition], unreplicated: set[TopicPartition]
-) -> bool:
-    reason = await call.run_on_any_broker(held_back, partitions)
-    if unreplicated and not reason:
-        reason = f"; a follower that is down or cut off holds back records in {partition_names(unreplicated)}"
-    if reason:
-        call.add_finding(
-            Kind.HIDDEN_RECORDS, f"wait: topic {limits.topic} may have more than {limits.most} records{reason}"
-        )
-    return bool(reason)
+async def _surplus(call: ControlCall, limits: _Limits, counted: _Counted) -> str:
+    """Return the end of a failure's message, which lists the newest records. A dead letter's header has its cause."""
+    from klamm.control.record_lines import listing
+
+    try:
+        records = await call.run_on_any_broker(_newest, counted.positions, counted.records - limits.most)
+    except (KafkaError, ValueError):  # the failure matters more than its details, which need the registry too
+        return ""
+    return "\n" + listing("the newest", records)
 
 
-async def _warn_of_typo(call: ControlCall, topic: str) -> bool:
-    """Warn if a missing topic's name is a typo for an existing one, so that the check could never fail."""
+def _newest(context: NodeContext, ends: Mapping[TopicPartition, int], count: int) -> Work[list[DecodedRecord]]:
+    reader = Reader({key: max(end - _SHOWN_OFFSETS, 0) for key, end in ends.items()}, ends, is_committed=True)
+    records: list[results.Record] = []
+    while not reader.is_done:
+        records += as_results((yield from context.run(reader.read(1))))
+        yield
+    newest = sorted(records, key=attrgetter("timestamp"))[-min(count, _SHOWN_OFFSETS) :]
+    return (yield from decoded(optional_schemas(context), "json", newest))
+
+
+async def find_mistyped_topic(call: ControlCall, topic: str) -> None:
+    """Find out whether a check of a missing topic could never fail, because the test means another topic.
+
+    That is so if the name is a clear typo, or if a topic with nearly this name has records, as "a.DLT" for "a-dlq".
+    """
     names = await call.run_on_any_broker(topic_names)
     meant = [name for name in names if is_clear_typo(topic, name) and not are_siblings(topic, name)]
-    if not meant and (similar := misspelling_of(topic, names)):  # one other letter can make another word
-        meant = await filled_twins(call, topic, [similar])
+    meant = meant or [f"{name}, which has records" for name in await filled_twins(call, topic, names)]
     if meant:
-        call.add_finding(
-            Kind.MISTYPED_TOPIC,
-            f"wait: topic {topic} is empty only because it does not exist; did you mean {meant[0]}?",
-        )
-    return bool(meant)
-
-
-async def hint_at_other_topic(call: ControlCall, topic: str) -> bool:
-    """Give a hint if a topic with nearly the name of a missing one has records, as "a.DLT" for "a-dlq"."""
-    if not (twins := await filled_twins(call, topic, await call.run_on_any_broker(topic_names))):
-        return False
-    call.add_finding(
-        Kind.RELATED_TOPIC,
-        f"wait: topic {topic} is empty only because it does not exist; did you mean {twins[0]}, which has records? "
-        f"If not, create {topic}",
-    )
-    return True
+        text = f"topic {topic} is empty only because it does not exist; did you mean {meant[0]}? If not, create {topic}"
+        call.add_finding(Kind.MISTYPED_TOPIC, text)
 
 
 async def filled_twins(call: ControlCall, topic: str, candidates: Iterable[str]) -> list[str]:

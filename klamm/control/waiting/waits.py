@@ -22,14 +22,14 @@ from klamm.control.catching_up.barrier import catch_up
 from klamm.control.disruptions.groups import check_stable, epoch_of, group_of, on_coordinator
 from klamm.control.engine_interface import PartitionReader
 from klamm.control.errors import BAD_ARGUMENT, NOT_FOUND, ControlError, NotYet
-from klamm.control.names import is_clear_typo, misspelling_of
+from klamm.control.names import misspelling_of
 from klamm.control.node_context import NodeContext, per_engine
-from klamm.control.tracking.consumers import former_topics
+from klamm.control.tracking.consumers import former_topics, reads_of
 from klamm.control.tracking.fetches import fetched_since, watch_fetches
+from klamm.control.tracking.ledger import Ledger, watch_share_group
 from klamm.control.tracking.member_tracker import tracker_of
-from klamm.control.waiting.dropped_records import hint_at_dropped
 from klamm.control.waiting.lag import Lag, explanations, lags_of
-from klamm.control.waiting.lag_doubts import find_unread_input, lag_of_assigned, uncommitted_partitions
+from klamm.control.waiting.lag_doubts import check_input_read, uncommitted_partitions
 from klamm.control.waiting.partitions import awaited_partitions, partitions_anywhere
 from klamm.control.waiting.record_counts import check_max_records, wait_for_records
 from klamm.findings import Kind
@@ -83,14 +83,11 @@ async def wait(
     if topic is not None and max_records is not None and given <= {*_OF_RECORDS, "max_records", "during"}:
         return await check_max_records(call, topic, partition, records or 0, max_records, during)
     if topic is not None and given <= _OF_RECORDS:
+        if records == 0:
+            way_out = "To assert that there is none, use expect with an empty list, or max_records=0"
+            raise ControlError(BAD_ARGUMENT, f"records=0 is a minimum, which any topic satisfies. {way_out}")
         await catch_up(call, finders.of_topic(topic, partition))
-        state = await wait_for_records(call, topic, partition, 1 if records is None else records)
-        if records == 0 and state["records"]:
-            way_out = "To assert that there is none, pass max_records=0"
-            call.add_finding(
-                Kind.ZERO_MINIMUM, f"wait: records=0 is a minimum, and topic {topic} has {state['records']}. {way_out}"
-            )
-        return state
+        return await wait_for_records(call, topic, partition, records or 1)
     if in_sync and given <= {"in_sync", "topic"}:
         from klamm.control.waiting.in_sync import wait_until_in_sync
 
@@ -121,7 +118,7 @@ def _group_type(context: NodeContext, group_id: str) -> Work[str]:
 
 
 @per_engine(lambda engine: engine.subscribed)
-def _subscribed(context: NodeContext, group_id: str) -> Work[set[TopicPartition]]:
+def subscribed(context: NodeContext, group_id: str) -> Work[set[TopicPartition]]:
     yield from ()
     group, topics = group_of(context, group_id), context.broker.metadata.image.topics.by_name
     if group.is_empty or getattr(group, "subscribed_topics", ()) is None:  # classic members need not be consumers
@@ -181,22 +178,18 @@ async def _wait_until_stable(
 
 
 async def _check_missing_group(call: ControlCall, group_id: str) -> None:
-    """Check a wait for no members in a group that does not exist, which a misspelled name would also satisfy.
-
-    Raises ControlError if the name is a clear typo for a group that has members. The wait can also be correct, for
-    example after a reset, so it otherwise only warns.
-    """
-    if any(await call.run_on_brokers(former_topics, group_id)):  # the group has existed, and has expired
+    """Raise ControlError if a group has never existed, because a misspelled name would satisfy `members=0` too."""
+    if group_id in call.cluster.singleton(Ledger).earlier_groups or any(
+        await call.run_on_brokers(former_topics, group_id)
+    ):
+        return
+    reads = await reads_of(call.cluster)
+    if not reads.is_complete or any(name == group_id for _, name in reads.consumers):  # a client may have deleted it
         return
     meant = misspelling_of(group_id, await call.run_on_any_broker(_groups_with_members))
     question = f"; did you mean {meant}, which has members?" if meant else ""
     way_out = "if that is intended, pass missing_ok, or in Java call awaitEmptyOrMissingGroup"
-    if meant and is_clear_typo(group_id, meant):
-        raise ControlError(NOT_FOUND, f"group {group_id} does not exist{question} ({way_out})")
-    call.add_finding(
-        Kind.MISSING_GROUP,
-        f"wait: group {group_id} has no members only because it does not exist{question} ({way_out})",
-    )
+    raise ControlError(NOT_FOUND, f"group {group_id} does not exist{question} ({way_out})")
 
 
 def _groups_with_members(context: NodeContext) -> Work[list[str]]:
@@ -290,7 +283,7 @@ def _stable(
         raise NotYet(f"group {group_id} has {counted(len(members), 'member')}{expected}", state)
     if not members:
         return _Stable(state, 0, set(), set())
-    absent = _disconnected(context, described)
+    absent = disconnected(context, described)
     static = {each.member_id for each in members if each.instance_id and count is not None}
     # A static member may be absent, because the test may be checking that it keeps its seat.
     maybe_dead = [member_id for member_id in absent if member_id not in static]
@@ -309,7 +302,7 @@ def _stable(
         raise NotYet(missing.reason, state) from None
     held = {(each.client_id, partition) for each in members for partition in each.partitions}
     if topic is None:
-        awaited = yield from _subscribed(context, group_id)
+        awaited = yield from subscribed(context, group_id)
     else:
         awaited = set((yield from awaited_partitions(context, topic)))
         held = {(client_id, partition) for client_id, partition in held if partition in awaited}
@@ -336,7 +329,7 @@ def _stable(
 
 
 @per_engine(lambda engine: engine.disconnected)
-def _disconnected(context: NodeContext, group: groups.Group) -> list[str]:
+def disconnected(context: NodeContext, group: groups.Group) -> list[str]:
     """Return the ids of the members that have no open connection to this coordinator, and so may be dead."""
     tracker = tracker_of(context.broker)
     return [each.member_id for each in group.members if not tracker.is_connected((group.group_id, each.member_id))]
@@ -422,30 +415,21 @@ class _CaughtUp(NamedTuple):
 async def _wait_for_lag(
     call: ControlCall, group_id: str, allowed: int, topic: str | None, partition: int | None
 ) -> results.GroupLag:
-    def attempt(received: Collection[TopicPartition] = ()) -> Awaitable[_CaughtUp]:
-        return _existing(_check_lag(call, group_id, allowed, topic, partition, received))
+    async def attempt(received: Collection[TopicPartition] = ()) -> _CaughtUp:
+        caught_up = await _existing(_check_lag(call, group_id, allowed, topic, partition, received))
+        if not caught_up.state["lag"]:
+            await check_input_read(call, caught_up.state, caught_up.advanced, topic, is_share=caught_up.is_share)
+        return caught_up
 
     try:
-        caught_up = await call.retry(attempt)
+        state, is_share, _ = await call.retry(attempt)
     except TimeoutError:
-
-        async def state() -> results.GroupLag:
-            return (await attempt()).state
-
-        # After the deadline, each `retry` makes one more attempt.
-        if topic is None:
-            with contextlib.suppress(TimeoutError):
-                return await call.retry(lambda: lag_of_assigned(call, state(), allowed))
         if not call.timeout_s or not (received := await uncommitted_partitions(call)):
             raise
-        caught_up = await call.retry(lambda: attempt(received))  # for a better message
-    if not caught_up.state["lag"]:
-        await find_unread_input(call, caught_up.state, caught_up.advanced, topic, is_share=caught_up.is_share)
-    if caught_up.is_share:
-        rows = caught_up.state["partitions"]
-        with contextlib.suppress(KafkaError):  # a broker is stopping
-            await hint_at_dropped(call, group_id, [(row["topic"], row["partition"]) for row in rows])
-    return caught_up.state
+        state, is_share, _ = await call.retry(lambda: attempt(received))  # one more attempt, for a better message
+    if is_share:
+        watch_share_group(call, group_id, [(row["topic"], row["partition"]) for row in state["partitions"]])
+    return state
 
 
 async def _check_lag(
@@ -471,7 +455,7 @@ def _partitions_in_use(context: NodeContext, group_id: str) -> Work[set[TopicPar
     """Return the partitions in which a group has offsets, or to which its members subscribe."""
     kind = yield from _group_type(context, group_id)
     committed = yield from context.run(groups.committed_partitions(group_id, kind))
-    return {*committed, *(yield from _subscribed(context, group_id))}
+    return {*committed, *(yield from subscribed(context, group_id))}
 
 
 def group_lags(
@@ -515,6 +499,8 @@ def _lag(
         if committing and not any(lag.total for (name, _), lag in lags.items() if name in committing):
             where = "wherever it has an offset" if is_share else "wherever it commits"
             reasons.append(f"the group has caught up {where}, so pass `topic` to ignore the other topics")
+        elif any(lag.total and lag.offset is None for (name, _), lag in lags.items() if name in committing):
+            reasons.append("if its consumer leaves these partitions out on purpose, pass `topic` and `partition`")
         with contextlib.suppress(KafkaError):  # the first member to join can change the group's type meanwhile
             if not (yield from context.run(groups.describe_group(group_id, [kind]))).members:
                 reasons[0] = f"with no members, {reasons[0]}"

@@ -12,7 +12,7 @@ from klamm import testing
 from klamm.control.arguments import duration_ms
 from klamm.control.errors import ApplicationError
 from klamm.control.units import doubt_about_seconds
-from klamm.findings import Kind
+from klamm.findings import Finding, Kind
 from klamm.system import real_time
 from klamm.testing.applications.launches import CommandLaunch, Launch, OnEnd
 from klamm.testing.doubts import warn, warn_if_caught
@@ -99,12 +99,9 @@ class Application:
     def _has_reported_crash(self) -> bool:
         return self._is_finished and self._launch.error is not None and not self._launch.is_stopping
 
-    def _warn_if_crashed(self) -> None:
-        if self._has_reported_crash:
-            warn(
-                Kind.EARLIER_CRASH,
-                f"the test has passed while {self._name} was not running, because it has crashed in an earlier test",
-            )
+    def _judge_earlier_crash(self) -> list[Finding]:
+        text = f"the test has passed while {self._name} was not running, because it has crashed in an earlier test"
+        return [Finding(Kind.EARLIER_CRASH, text)] if self._has_reported_crash else []
 
     @property
     def output(self) -> str:
@@ -118,7 +115,7 @@ class Application:
         if command.is_output_cut:
             way_out = "To search all of it, let the command print less, or write to a file"
             warn(
-                Kind.LOST_BEGINNING,
+                Kind.PARTIAL_LIST,
                 f"the output of {self._name} lacks its beginning, because it is too long. {way_out}",
             )
         return output
@@ -182,7 +179,7 @@ class Application:
                 f"{self._name} has kept running after some consumer had left group {group}. If that consumer was its "
                 "own, an error may have ended its task or thread. Otherwise pass stop_warnings=False"
             )
-            warn(Kind.LEFT_GROUP, text)  # the consumer may be the test's
+            warn(Kind.DOUBTFUL_SHUTDOWN, text)  # the consumer may be the test's
 
     def kill(self) -> None:
         """Kill a command and its child processes with SIGKILL. Does nothing if it is not running."""
@@ -320,7 +317,7 @@ class Application:
 def _seconds(timeout: Duration) -> float:
     __tracebackhide__ = True
     if doubt := doubt_about_seconds("timeout", timeout):
-        warn(Kind.DURATION_UNIT, doubt)
+        warn(Kind.TIME_UNIT, doubt)
     return duration_ms("timeout", timeout) / 1000
 
 

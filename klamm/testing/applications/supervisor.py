@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from klamm.control.errors import ApplicationError, ClusterError
+from klamm.control.errors import TIMED_OUT, ApplicationError, ClusterError, ControlError
 from klamm.proxy.secrets import without_secrets
 from klamm.system import real_time
 from klamm.system.command_lines import join_command, split_command
@@ -156,7 +156,7 @@ class Supervisor:
                 return cancellation.run(wait)
             except ClusterError as error:
                 if (crashed := self._waits[cancellation]) is None:
-                    if isinstance(error, TimeoutError):
+                    if isinstance(error, ControlError) and error.status == TIMED_OUT:
                         for application in self._applications:
                             application.explain_timeout(error)
                     raise

@@ -1,7 +1,6 @@
-"""An empty result of `where` warns if the filter looks mistaken, and only then."""
+"""An empty result of `where` fails or warns if the filter looks mistaken, and only then."""
 
 import json
-import warnings
 from datetime import UTC, datetime
 from decimal import Decimal
 from itertools import count
@@ -11,7 +10,7 @@ import pytest
 
 from compat.features.commands.in_process import klamm
 from klamm.control import filter_survey
-from klamm.testing import Cluster, ControlTimeoutError, KlammWarning
+from klamm.testing import Cluster, ControlTimeoutError, ExpectationError, KlammWarning
 from tests.schemas.converting import logical, record
 
 pytestmark = pytest.mark.filterwarnings("error::klamm.testing.KlammWarning")
@@ -39,11 +38,28 @@ def register(cluster, subject, schema, kind="AVRO"):
     urlopen(Request(url, json.dumps(body).encode(), headers)).close()
 
 
-def hint(cluster, topic, **where):
-    """Return the hint of a filter that finds nothing, or "". Any other warning is raised."""
-    with warnings.catch_warnings(record=True) as caught:
+def doubt(cluster, topic, **where):
+    """Return the warning or the failure of a filter that finds nothing, or ""."""
+    try:
         assert cluster.records(topic, where=where, count=0) == []
-    return " ".join(str(each.message) for each in caught)
+    except (KlammWarning, ExpectationError) as error:
+        return str(error)
+    return ""
+
+
+@pytest.mark.parametrize(
+    ("stored", "wanted", "fails"),
+    [
+        ([{"status": "paid"}], {"stauts": "paid"}, True),
+        ([{"cups": "2"}], {"cups": 2}, False),
+        ([{"payload": {"reason": "late"}}], {"reason": "late"}, False),
+        (["{oops"], {"status": "paid"}, False),
+    ],
+)
+def test_only_a_mistyped_field_fails(cluster, topic, stored, wanted, fails):
+    cluster.produce(topic, values=stored)
+    with pytest.raises(ExpectationError if fails else KlammWarning):
+        cluster.records(topic, where={"value": wanted}, count=0)
 
 
 @pytest.mark.parametrize(
@@ -64,9 +80,9 @@ def hint(cluster, topic, **where):
     ],
     ids=repr,
 )
-def test_the_value_in_another_form_gets_a_hint(cluster, topic, stored, wanted):
+def test_the_value_in_another_form_is_named(cluster, topic, stored, wanted):
     cluster.produce(topic, values=[{"f": None}, {"f": stored}])
-    assert f"at offset 1 of {topic}-0; pass the value in the form" in hint(cluster, topic, value={"f": wanted})
+    assert f"at offset 1 of {topic}-0; pass the value in the form" in doubt(cluster, topic, value={"f": wanted})
 
 
 @pytest.mark.parametrize(
@@ -80,9 +96,9 @@ def test_the_value_in_another_form_gets_a_hint(cluster, topic, stored, wanted):
     ],
     ids=repr,
 )
-def test_a_misspelt_field_gets_a_hint(cluster, topic, stored, wanted, meant):
+def test_a_misspelt_field_is_named(cluster, topic, stored, wanted, meant):
     cluster.produce(topic, stored)
-    assert hint(cluster, topic, value=wanted).endswith(f"did you mean {meant}?")
+    assert f"did you mean {meant}?" in doubt(cluster, topic, value=wanted)
 
 
 @pytest.mark.parametrize(
@@ -105,7 +121,7 @@ def test_a_misspelt_field_gets_a_hint(cluster, topic, stored, wanted, meant):
 )
 def test_a_correct_check_for_absence_is_quiet(cluster, topic, stored, wanted):
     cluster.produce(topic, values=stored)
-    assert hint(cluster, topic, value=wanted) == ""
+    assert doubt(cluster, topic, value=wanted) == ""
 
 
 @pytest.mark.parametrize(
@@ -125,21 +141,21 @@ def test_where_and_a_command_find_the_same_cause(cluster, topic, stored, wanted,
     cluster.produce(topic, values=[stored] * 2)
     done = klamm("consume", topic, "--exit", "--filter", text, "-b", cluster.bootstrap_servers)
     if meant is None:
-        assert (hint(cluster, topic, value=wanted), done.status) == ("", 0)
+        assert (doubt(cluster, topic, value=wanted), done.status) == ("", 0)
     else:
-        assert meant in hint(cluster, topic, value=wanted) and meant in done.err
+        assert meant in doubt(cluster, topic, value=wanted) and meant in done.err
 
 
 def test_one_record_in_another_form_is_not_hidden_by_others(cluster, topic):
     cluster.produce(topic, values=[{"id": 1, "n": "2"}, {"id": 2, "n": 2}])
-    assert "does not match '2' at offset 0" in hint(cluster, topic, value={"id": 1, "n": 2})
+    assert "does not match '2' at offset 0" in doubt(cluster, topic, value={"id": 1, "n": 2})
 
 
 def test_keys_and_headers(cluster, topic):
     cluster.produce(topic, "a", key="1", headers=[("trace-id", "x"), ("source", '"web"')])
-    assert hint(cluster, topic, key="1", value="b") == hint(cluster, topic, headers={"error": "x"}) == ""
-    assert "did you mean headers.trace-id?" in hint(cluster, topic, headers={"traceId": "x"})
-    assert """does not match '"web"'""" in hint(cluster, topic, headers={"source": "web"})
+    assert doubt(cluster, topic, key="1", value="b") == doubt(cluster, topic, headers={"error": "x"}) == ""
+    assert "did you mean headers.trace-id?" in doubt(cluster, topic, headers={"traceId": "x"})
+    assert """does not match '"web"'""" in doubt(cluster, topic, headers={"source": "web"})
 
 
 def test_json_as_text_finds_the_same_json(cluster, topic):
@@ -147,21 +163,21 @@ def test_json_as_text_finds_the_same_json(cluster, topic):
     cluster.produce(topic, values=[b'{"b":2,"a":1}', b'{"a":1,"b":2,"c":3}'])
     cluster.produce(topic, {"a": 1, "b": 2}, value_schema="latest")
     assert [each.offset for each in cluster.records(topic, where={"value": '{"a": 1, "b": 2}'})] == [0, 2]
-    assert hint(cluster, topic, value=b'{"a": 1, "b": 2}') == ""
+    assert doubt(cluster, topic, value=b'{"a": 1, "b": 2}') == ""
 
 
 def test_a_value_in_another_letter_case_or_one_level_deeper(cluster, topic):
     cluster.produce(topic, {"kind": "refund", "payload": {"reason": "fraud"}})
-    assert "does not match 'refund'" in hint(cluster, topic, value={"kind": "REFUND"})
-    assert "did you mean value.payload.reason" in hint(cluster, topic, value={"reason": "fraud"})
-    assert hint(cluster, topic, value={"reason": "late"}) == ""
+    assert "does not match 'refund'" in doubt(cluster, topic, value={"kind": "REFUND"})
+    assert "did you mean value.payload.reason" in doubt(cluster, topic, value={"reason": "fraud"})
+    assert doubt(cluster, topic, value={"reason": "late"}) == ""
 
 
 def test_the_survey_goes_on_only_while_a_term_is_in_doubt(cluster, topic, monkeypatch):
     monkeypatch.setattr(filter_survey, "_SAMPLE", 2)
     cluster.produce(topic, values=[{"n": 1, "total": "1.00"}] * 5 + [{"n": "2", "total": "2.00"}])
-    assert "offset 5" in hint(cluster, topic, value={"total": 2})
-    assert hint(cluster, topic, value={"n": 2}) == ""
+    assert "offset 5" in doubt(cluster, topic, value={"total": 2})
+    assert doubt(cluster, topic, value={"n": 2}) == ""
 
 
 @pytest.mark.parametrize("process", [False, True])
@@ -170,7 +186,7 @@ def test_a_timeout_names_the_doubt(process):
         cluster.produce("t", {"status": "paid", "at": "2026-03-04 12:00:00"})
         with pytest.raises(ControlTimeoutError, match=r"0 of 1 matching records.*did you mean value.status"):
             cluster.records("t", where={"value": {"staus": "paid"}}, timeout=0)
-        assert "does not match '2026-03-04 12:00:00'" in hint(cluster, "t", value={"at": NOON})
+        assert "does not match '2026-03-04 12:00:00'" in doubt(cluster, "t", value={"at": NOON})
 
 
 def test_a_json_schema_forbids_fields_and_values_but_requires_none(cluster, topic):
@@ -181,12 +197,12 @@ def test_a_json_schema_forbids_fields_and_values_but_requires_none(cluster, topi
     schema = {"required": ["id"], "oneOf": [event("made"), event("lost", kinds={"type": "string"})]}
     register(cluster, f"{topic}-value", schema, "JSON")
     for _ in ("an empty topic", "a topic with a record"):
-        assert "fits no schema" in hint(cluster, topic, value={"kind": "MADE"})
-        assert "no property 'reason'" in hint(cluster, topic, value={"reason": "x"})
-        assert hint(cluster, topic, value={"id": 2}) == hint(cluster, topic, value={"kinds": "made"}) == ""
+        assert "fits no schema" in doubt(cluster, topic, value={"kind": "MADE"})
+        assert "no property 'reason'" in doubt(cluster, topic, value={"reason": "x"})
+        assert doubt(cluster, topic, value={"id": 2}) == doubt(cluster, topic, value={"kinds": "made"}) == ""
         cluster.produce(topic, {"id": 1, "kind": "made"}, value_schema="latest")
     cluster.produce(topic, b'{"id": 1}')
-    assert hint(cluster, topic, value={"reason": "x"}) == ""
+    assert doubt(cluster, topic, value={"reason": "x"}) == ""
 
 
 @pytest.mark.parametrize("strategy", ["{topic}-{name}", "{name}"])
@@ -195,10 +211,10 @@ def test_an_absent_event_type_is_normal(cluster, topic, strategy):
     register(cluster, strategy.format(topic=topic, name=made), record(made, id="int"))
     register(cluster, f"{topic}-dlq-value", record("Other", id="int", reason="string"))
     cluster.produce(topic, {"id": 1}, value_schema=strategy.format(topic=topic, name=made))
-    assert "has no field reason" in hint(cluster, topic, value={"reason": "fraud"})
+    assert "has no field reason" in doubt(cluster, topic, value={"reason": "fraud"})
     register(cluster, strategy.format(topic=topic, name=lost), record(lost, id="int", reason=["null", "string"]))
-    assert hint(cluster, topic, value={"reason": "fraud"}) == ""
-    assert "fits no record" in hint(cluster, topic, value={"reason": 1})
+    assert doubt(cluster, topic, value={"reason": "fraud"}) == ""
+    assert "fits no record" in doubt(cluster, topic, value={"reason": 1})
 
 
 def test_avro_is_checked_where_no_record_has_a_value(cluster, topic):
@@ -206,15 +222,14 @@ def test_avro_is_checked_where_no_record_has_a_value(cluster, topic):
     money, moment = logical("bytes", "decimal", precision=9, scale=2), logical("long", "timestamp-millis")
     register(cluster, f"{topic}-value", record(id="int", items=items, total=money, at=["null", moment]))
     cluster.produce(topic, {"id": 1, "items": [], "total": Decimal("12.5"), "at": NOON}, value_schema="latest")
-    assert "value.items[0]: Item has no field nam" in hint(cluster, topic, value={"items": [{"nam": "tea"}]})
-    assert hint(cluster, topic, value={"id": 2, "total": 12.5, "at": NOON.replace(microsecond=5)}) == ""
-    with pytest.raises(KlammWarning, match="R has no field ids"):
-        hint(cluster, topic, value={"ids": 1})
+    assert "value.items[0]: Item has no field nam" in doubt(cluster, topic, value={"items": [{"nam": "tea"}]})
+    assert doubt(cluster, topic, value={"id": 2, "total": 12.5, "at": NOON.replace(microsecond=5)}) == ""
+    assert 'R has no field ids. To go on anyway: allow=["filter"]' in doubt(cluster, topic, value={"ids": 1})
 
 
 def test_protobuf_has_other_messages_and_json_names(cluster, topic):
     text = 'syntax = "proto3"; message Made { int32 order_id = 1; } message Lost { string reason = 1; }'
     register(cluster, f"{topic}-value", text, "PROTOBUF")
-    assert "fits no schema" in hint(cluster, topic, value={"reasn": "x"})
+    assert "fits no schema" in doubt(cluster, topic, value={"reasn": "x"})
     cluster.produce(topic, {"order_id": 1}, value_schema="latest")
-    assert hint(cluster, topic, value={"reason": "x"}) == hint(cluster, topic, value={"orderId": 2}) == ""
+    assert doubt(cluster, topic, value={"reason": "x"}) == doubt(cluster, topic, value={"orderId": 2}) == ""

@@ -195,10 +195,10 @@ def test_where_warns_of_what_it_cannot_look_into(cluster):
     assert len(cluster.records("jobs", where={"value": {"status": "done"}})) == 1
 
 
-def test_where_warns_if_it_fits_no_schema(cluster):
+def test_where_fails_if_it_fits_no_schema(cluster):
     topic = topic_with(cluster, record(cups="long"))
     cluster.produce(topic, values=[{"cups": 1}, None], value_schema="latest")
-    with pytest.raises(KlammWarning, match="value: R has no field cup"):
+    with pytest.raises(AssertionError, match="value: R has no field cup"):
         offsets(cluster, topic, value={"cup": 1})
     with pytest.raises(ControlTimeoutError, match=r"value\.cups: expected long, not '1'"):
         cluster.records(topic, where={"value": {"cups": "1"}}, timeout=0)

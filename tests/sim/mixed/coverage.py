@@ -14,7 +14,7 @@ NOT_SENT = {
     "SaslHandshake": "it is part of connecting, for the operations on delegation tokens",
     "SaslAuthenticate": "it is part of connecting, for the operations on delegation tokens",
 }
-NOT_CALLED = {"rotate_certificates": "the simulation has no TLS"}
+NOT_CALLED = {"rotate_certificates": "the simulation has no TLS", "expect": "other workers write to every topic"}
 
 
 def required_names():

@@ -1,8 +1,11 @@
 """Runs each check that the manual recommends against a correct application, and against each bug that it is meant for.
 
-A cell's verdict is "fails", "warns" or "passes". `python -m tests.testing.judge.matrix` prints the wrong ones.
+It runs with default settings, so a warning counts as a pass. `python -m tests.testing.judge.matrix` prints the wrong
+cells, and takes a regular expression to select some.
 """
 
+import re
+import sys
 import warnings
 from contextlib import ExitStack
 from functools import partial
@@ -40,13 +43,36 @@ class Scene(NamedTuple):
     def wait_for_lag(self):
         """Wait as the guide does. It names the topic if the test has not written the input with `produce`."""
         topic = None if self.cell.input.startswith("produce") else "orders"
-        is_endless = self.cell.bug == "ends" or (topic and self.cell.bug == "reads another topic")
+        is_endless = self.cell.bug in ("ends", "reads another topic")
         self.cluster.wait(group="billing", lag=0, topic=topic, timeout=NEVER_S if is_endless else 60)
+
+    def expect(self, topic, records, **arguments):
+        """Expect as the guide does, but do not wait long for what a bug keeps from happening."""
+        is_endless = self.cell.bug in (*UNREAD, "no invoice")
+        if self.cell.bug == "starts at latest":  # so that the timeout can name the cause
+            self.cluster.wait(group="billing", timeout=60)
+        self.cluster.expect(topic, records, timeout=NEVER_S if is_endless else 60, **arguments)
 
     def hold(self, **arguments):
         """Hold a check. It fails as soon as a late record arrives, so that case can allow for a slow machine."""
         is_due = self.cell.timing == "late" and self.cell.bug in ("dead letter", "duplicate")
         self.cluster.wait(**arguments, during="60s" if is_due else "0.3s")
+
+
+def expect_no_dead_letter(scene):
+    scene.expect("orders-dlq", [])
+
+
+def expect_one_invoice(scene):
+    scene.expect("invoices", [{"value": {"type": "invoice", "cups": 2}}])
+    scene.expect("orders-dlq", [])
+
+
+def expect_poison_later(send, scene):
+    """The test goes on after the check, and causes a dead letter on purpose."""
+    scene.expect("orders-dlq", [])
+    send(scene, "{oops")
+    scene.expect("orders-dlq", [{"value": "{oops"}])
 
 
 def no_dead_letter(scene):
@@ -101,11 +127,20 @@ AT_ONCE = ("early", "queued")
 """The timings that a check without `during` is meant for."""
 CHECKS = {
     # name: the test's code, the timings and the bugs that it is meant for
+    "expect no dead letter": (expect_no_dead_letter, TIMINGS, ["dead letter", "dead letter in -dlt", *UNREAD]),
+    "expect one invoice": (expect_one_invoice, TIMINGS, ["duplicate", "refund", "no invoice", "dead letter", *UNREAD]),
+    "expect poison by produce": (
+        partial(expect_poison_later, lambda scene, order: scene.cluster.produce("orders", order)),
+        ["early"],
+        [],
+    ),
+    "expect poison by HTTP": (partial(expect_poison_later, lambda scene, order: scene.post(order)), ["early"], []),
+    "expect in a share group": (expect_no_dead_letter, ["early"], ["always fails"]),
     "no dead letter": (no_dead_letter, TIMINGS, ["dead letter", "dead letter in -dlt", *UNREAD]),
     "no dead letter, at once": (no_dead_letter_at_once, AT_ONCE, ["dead letter", "dead letter in -dlt", *UNREAD]),
-    "no records": (no_records, AT_ONCE, ["dead letter", *UNREAD]),
+    "no records": (no_records, ["early"], ["dead letter", *UNREAD]),
     "one invoice": (one_invoice, TIMINGS, ["duplicate", "no invoice"]),
-    "no refund": (no_refund, AT_ONCE, ["refund", *UNREAD]),
+    "no refund": (no_refund, ["early"], ["refund", *UNREAD]),
     "own consumer reads the input": (no_dead_letter_and_own_consumer, AT_ONCE, ["dead letter", "starts at latest"]),
     "then poison by produce": (
         partial(dead_letter_only_for_poison, lambda scene, order: scene.cluster.produce("orders", order)),
@@ -122,7 +157,7 @@ def _is_possible(cell):
     if cell.bug in (*UNREAD, "no invoice"):  # the application writes nothing, so it has no timing
         return cell.timing == "early"
     # A test cannot wait for an invoice that stays in the queue until the application stops.
-    return not (cell.check == "one invoice" and cell.timing == "queued" and not cell.bug)
+    return not (cell.check.endswith("one invoice") and cell.timing == "queued" and not cell.bug)
 
 
 CELLS = [
@@ -139,7 +174,7 @@ def _run(cell):
     topics = {"orders": {"records": [ORDER] * (cell.input == "declared")}, "invoices": 1, "refunds": 1, "prices": 1}
     if cell.bug != "dead letter in -dlt":  # a name that exists is no mistake
         topics["orders-dlq"] = 1
-    is_shared = cell.check == "share group"
+    is_shared = cell.check.endswith("share group")
     groups = {"billing": {"config": {"share.auto.offset.reset": "earliest"}}} if is_shared else {}
     with Cluster(topics=topics, groups=groups) as cluster, ExitStack() as stack:
         config = cluster.client_config
@@ -158,25 +193,20 @@ def _run(cell):
         CHECKS[cell.check][0](Scene(cluster, cell, post))
 
 
-def verdict(cell):
-    """Return a cell's verdict, and the error or the warnings."""
-    with warnings.catch_warnings(record=True) as shown:
-        warnings.simplefilter("always", KlammWarning)
+def failure(cell):
+    """Return why a cell's test fails, or ""."""
+    with warnings.catch_warnings(action="ignore", category=KlammWarning):
         try:
             _run(cell)
-        except ControlError as error:
-            return "fails", str(error)
-        except AssertionError:
-            return "fails", "the test's assertion"
-    texts = [str(each.message) for each in shown if each.category is KlammWarning]
-    return "warns" if texts else "passes", "\n".join(texts)
+        except (ControlError, AssertionError) as error:
+            return str(error) or "the test's assertion"
+    return ""
 
 
 if __name__ == "__main__":
-    wrong = 0
-    for each in CELLS:
-        outcome, reason = verdict(each)
-        if (outcome == "passes") == bool(each.bug):
+    chosen, wrong = [each for each in CELLS if re.search("".join(sys.argv[1:]), str(each))], 0
+    for each in chosen:
+        if bool(reason := failure(each)) != bool(each.bug):
             wrong += 1
-            print(f"{each}: {outcome} {reason}", flush=True)
-    print(f"{wrong} of {len(CELLS)} cells are wrong; {sum(bool(each.bug) for each in CELLS)} cells have a bug")
+            print(f"{each}: {reason or 'passes'}", flush=True)
+    print(f"{wrong} of {len(chosen)} cells are wrong; {sum(bool(each.bug) for each in chosen)} cells have a bug")

@@ -1,24 +1,24 @@
-"""Every planted bug fails its check or gets a warning, and no correct application does."""
+"""Every planted bug fails its test, and no correct application does."""
 
 import re
 
 import pytest
 
-from tests.testing.judge.matrix import CELLS, INPUTS, verdict
+from tests.testing.judge.matrix import CELLS, INPUTS, failure
 
 REASONS = {
     "": "^$",
-    "dead letter": "but topic orders-dlq has 1|returned too early|the test's assertion",
+    "dead letter": "but topic orders-dlq has 1|returned too early|the test's assertion|expect: topic orders-dlq has",
     "dead letter in -dlt": "did you mean orders-dlt",
-    "duplicate": "but topic invoices has 2|returned too early",
-    "no invoice": "has 0 of 1 committed records",
-    "refund": "returned too early|the test's assertion",
-    "reads another topic": "nobody has read what the test has produced to orders|timed out",
-    "starts at latest": "set auto.offset.reset to earliest",
+    "duplicate": "but topic invoices has 2|returned too early|more often than expected|1 more record after",
+    "no invoice": "has 0 of 1 (committed|expected) records",
+    "refund": '"type": "refund"|the test\'s assertion',
+    "reads another topic": "timed out",
+    "starts at latest": "set auto.offset.reset to earliest|expect timed out",
     "ends": "timed out",
     "always fails": "delivery attempts",
 }
-"""What the error or warning must say, so that a cell does not count for another reason."""
+"""What the error must say, so that a cell does not count for another reason."""
 OTHER_INPUTS = pytest.mark.only_in_all("another cell has the same check, bug and timing with another input")
 
 
@@ -31,6 +31,5 @@ def case(number, cell):
 
 @pytest.mark.parametrize("cell", [case(number, cell) for number, cell in enumerate(CELLS)])
 def test_cell(cell):
-    outcome, reason = verdict(cell)
-    assert (outcome == "passes") == (not cell.bug), reason
+    reason = failure(cell)
     assert re.search(REASONS[cell.bug], reason), reason

@@ -131,7 +131,7 @@ class TestSharedApplication:
     def test_wrong_crash(self, crashes):
         crashes()
 
-    def test_doubtful_after_a_crash(self, cluster, crashes):
+    def test_wrong_after_a_crash(self, cluster, crashes):
         with pytest.raises(TimeoutError, match="it has crashed earlier"):
             cluster.wait(topic="none", timeout=0)
 
@@ -139,14 +139,14 @@ class TestSharedApplication:
         crashes()
         pytest.fail("for another reason")
 
-    def test_doubtful_after_a_failure(self, cluster, crashes):
+    def test_wrong_after_a_failure(self, cluster, crashes):
         cluster.produce("t", "tea")
         cluster.wait(topic="t")
 
     def test_wrong_crash_in_the_teardown(self, crashes, request):
         request.addfinalizer(crashes)
 
-    def test_doubtful_after_a_teardown(self, crashes): ...
+    def test_wrong_after_a_teardown(self, crashes): ...
 
 
 # -- fault rules --
@@ -195,7 +195,7 @@ class TestRuleAddedByASharedRule:
         list_groups(shared)
 
 
-def test_doubtful_startup_rule():
+def test_wrong_startup_rule():
     with Cluster(faults=[UNUSED]):
         pass
 

@@ -177,7 +177,9 @@ def opened_by_control(world):
 async def end_transaction(worker, name):
     transaction = worker.world.sessions.pop(name)
     transaction.may_commit = worker.chance(0.5)
-    await worker.control("end_transaction", transactional_id=name, commit=transaction.may_commit)
+    await worker.control(
+        "end_transaction", transactional_id=name, commit=transaction.may_commit, allow=["partial-commit"]
+    )
     transaction.resolve(transaction.may_commit, name)
 
 

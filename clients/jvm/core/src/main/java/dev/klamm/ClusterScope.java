@@ -59,7 +59,7 @@ public final class ClusterScope {
 
     /**
      * Gives up a scope that cannot begin or end, and returns the warning. The test may have killed the cluster on
-     * purpose, so silence only gets one if there were rules.
+     * purpose, so silence only gets one if there were rules or expectations.
      */
     private Optional<String> lose(KlammException error) {
         id = null;

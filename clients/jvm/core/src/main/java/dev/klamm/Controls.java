@@ -74,6 +74,9 @@ public abstract class Controls {
             Map.of("reset", 30, "create_topic", 30, "end_outage", 120, "restore", 120);
     /** How many characters of a command's output before and after the stop the cluster gets. */
     private static final int JUDGED_MAX = 1 << 20;
+    private static final int TIMED_OUT = 408;
+    /** The status of an unexpected record, and of a finding that fails the test. */
+    private static final int UNEXPECTED = 417;
     private static final Duration RESPONSE_GRACE = Duration.ofSeconds(30);
 
     Controls() {
@@ -243,6 +246,41 @@ public abstract class Controls {
         return RequestLog.of(Json.object(control("requests", query.arguments)));
     }
 
+    /**
+     * Asserts that a topic has got exactly these records since the test began. Each map has the fields to match, as in
+     * {@link RecordQuery#where}. An empty list waits until the groups have committed the test's input. The topic is
+     * checked once more at the test's end, or before its next {@code produce} or {@code reset}.
+     *
+     * <pre>{@code
+     * klamm.expect("invoices", List.of(Map.of("key", "ann", "value", Map.of("cents", 700))));
+     * klamm.expect("orders-dlq", List.of());
+     * }</pre>
+     *
+     * @return the records as JSON objects, with their keys and values decoded, in the order of the list
+     * @throws AssertionError if the topic has another record, or at the timeout
+     */
+    public List<Map<String, Object>> expect(String topic, List<? extends Map<String, ?>> records) {
+        return expect(topic, records, Duration.ZERO);
+    }
+
+    /** Watches the topic for a time, instead of waiting until the input is delivered or committed. */
+    public List<Map<String, Object>> expect(String topic, List<? extends Map<String, ?>> records, Duration during) {
+        Object filters = Json.data(records);
+        try {
+            return rows("expect", "topic", topic, "records", filters, "during", withUnit(during));
+        } catch (ControlException error) {
+            if (error.status() == TIMED_OUT) {
+                throw new AssertionError(error.getMessage());
+            }
+            throw error;
+        }
+    }
+
+    /** Keeps findings of these kinds, such as "unread-input", from failing the rest of the current test. */
+    public void allow(String... kinds) {
+        call("allow_in_scope", "allow", List.of(kinds));
+    }
+
     /** Waits until a group is stable with so many members, and reads all its partitions. */
     public void awaitMembers(String group, int members) {
         awaitMembers(group, null, members);
@@ -258,7 +296,7 @@ public abstract class Controls {
         call("wait", "group", group, "members", members, "disconnected_ok", true);
     }
 
-    /** Waits until a group has no members. It need not exist, even if its name looks like a typo. */
+    /** Waits until a group has no members. It need not have existed. */
     public void awaitEmptyOrMissingGroup(String group) {
         call("wait", "group", group, "members", 0, "missing_ok", true);
     }
@@ -304,7 +342,7 @@ public abstract class Controls {
         call("wait", "in_sync", true, "topic", topic);
     }
 
-    /** Repeats the checks for absence, and warns if one has returned too early. The end of a test does this too. */
+    /** Checks again that no record has come after {@code expect} or {@code checkMaxRecords}, as a test's end does. */
     public Rechecked recheck() {
         return recheck(null);
     }
@@ -575,7 +613,15 @@ public abstract class Controls {
         if (name.equals("reset") || name.equals("restore")) {
             resetting();
         }
-        Object result = isWait(name, arguments) ? guarded(() -> send(name, arguments)) : send(name, arguments);
+        Object result;
+        try {
+            result = isWait(name, arguments) ? guarded(() -> send(name, arguments)) : send(name, arguments);
+        } catch (ControlException error) {
+            if (error.status() == UNEXPECTED) {
+                throw new AssertionError(error.getMessage());
+            }
+            throw error;
+        }
         if (name.equals("node") && Json.object(result).containsKey("bootstrap_servers")) {
             relocated(Json.object(result));
         }
@@ -592,7 +638,7 @@ public abstract class Controls {
         if (name.equals("records")) {
             return arguments.get("where") != null || !String.valueOf(arguments.get("count")).matches("null|0");
         }
-        return name.equals("wait") && !String.valueOf(arguments.get("hits")).equals("0");
+        return name.equals("expect") || name.equals("wait") && !String.valueOf(arguments.get("hits")).equals("0");
     }
 
     Object send(String name, Map<String, ?> arguments) {
@@ -620,7 +666,7 @@ public abstract class Controls {
         ClusterScope scope = scope();
         if (scope != null) {
             all.put("scope", scope.id);
-            scope.hasRules.compareAndSet(false, name.equals("fault"));
+            scope.hasRules.compareAndSet(false, name.equals("fault") || name.equals("expect"));
         }
         byte[] body = Json.write(all).getBytes(UTF_8);
         try {
@@ -705,7 +751,7 @@ public abstract class Controls {
     }
 
     private List<Map<String, Object>> rows(String name, Object... pairs) {
-        return Json.objects(control(name, Json.of(pairs)));
+        return Json.objects(control(name, Json.withTypes(Json.of(pairs), name.equals("expect"))));
     }
 
     private static String word(Enum<?> constant) {

@@ -118,9 +118,13 @@ final class Json {
      * another spelling, and to convert a value with a schema.
      */
     static Map<String, Object> withTypes(Map<String, Object> arguments) {
+        return withTypes(arguments, arguments.containsKey("where"));
+    }
+
+    static Map<String, Object> withTypes(Map<String, Object> arguments, boolean hasFilter) {
         Set<String> times = new TreeSet<>();
         Set<String> bytes = new TreeSet<>();
-        boolean isConverted = arguments.containsKey("where");
+        boolean isConverted = hasFilter;
         for (Object part : Reachable.from(List.of(arguments), Integer.MAX_VALUE)) {
             if (part instanceof Typed typed) {
                 times.addAll(typed.times);

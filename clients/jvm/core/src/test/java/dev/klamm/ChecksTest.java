@@ -85,6 +85,22 @@ class ChecksTest {
     }
 
     @Test
+    void anExpectationFailsAsAnAssertion() {
+        var order = Map.of("key", "ann", "value", Map.of("cups", 2));
+        klamm.produce("orders", "ann", Map.of("cups", 2, "id", 7));
+        Executable surplus = () -> klamm.expect("orders", List.of());
+        assertTrue(assertThrows(AssertionError.class, surplus, "expect.records").getMessage().contains("\"id\": 7"));
+        Controls hasty = klamm.within(Duration.ofMillis(100));
+        assertThrows(AssertionError.class, () -> hasty.expect("empty", List.of(order)), "expect.topic");
+        assertThrows(AssertionError.class, () -> hasty.expect("empty", List.of()), "expect.during");
+        assertEquals(List.of(), klamm.expect("empty", List.of(), Duration.ofMillis(1)));
+        assertEquals("ann", klamm.within(PATIENT).expect("orders", List.of(order)).get(0).get("key"));
+        assertThrows(AssertionError.class, () -> klamm.checkMaxRecords("ordres", 0));
+        klamm.allow("mistyped-topic");
+        klamm.checkMaxRecords("ordres", 0);
+    }
+
+    @Test
     void eachRequestFilterCanFail() throws IOException {
         ping("t");
         assertEquals(1, klamm.requests(RequestQuery.of("ApiVersions").clientId("t").node(1)).requests().size());
@@ -102,7 +118,7 @@ class ChecksTest {
         }
         RequestQuery query = RequestQuery.all().clientId("other");
         assertThrows(ControlException.class, () -> klamm.requests(query.complete(true)), "requests.complete");
-        assertTrue(printedBy(() -> klamm.requests(query)).startsWith("klamm: requests: the list is incomplete"));
+        assertEquals(409, assertThrows(ControlException.class, () -> klamm.requests(query)).status());
         assertEquals("", printedBy(() -> klamm.requests(query.complete(false))));
     }
 

@@ -67,8 +67,9 @@ class TestEndTest {
         }
 
         @Test
-        void aResetEndsThePause() {
+        void aResetKeepsThePause() {
             klamm.within(PATIENT).reset();
+            assertEquals(List.of(1), klamm.within(PATIENT).recover().nodes());
         }
 
         @Test
@@ -179,7 +180,7 @@ class TestEndTest {
                 writeLate(klamm, "dead");
                 stopped.countDown();
             });
-            assertEquals(List.of(), klamm.records("dead"));
+            klamm.expect("dead", List.of(), Duration.ofMillis(1));
         }
     }
 
@@ -319,8 +320,7 @@ class TestEndTest {
             failuresByDefault = failuresOf(WritesWhileStopping.class);
             System.setProperty(OPTION, "true");
             failures = Map.of(WithExtension.class, failuresOf(WithExtension.class), WithoutExtension.class,
-                    failuresOf(WithoutExtension.class), WritesWhileStopping.class,
-                    failuresOf(WritesWhileStopping.class), ParallelWithExtension.class,
+                    failuresOf(WithoutExtension.class), ParallelWithExtension.class,
                     failuresOf(ParallelWithExtension.class), ParallelWithoutExtension.class,
                     failuresOf(ParallelWithoutExtension.class));
             Klamm klamm = Klamm.start(OPTIONS);
@@ -336,7 +336,7 @@ class TestEndTest {
 
     @Test
     void exactlyTheTestsWithAWarningOrAnErrorFail() {
-        var expected = Map.of("aResetEndsThePause()", "ended the pause of node 1", "cCheckIsTooEarly()", "dead",
+        var expected = Map.of("cCheckIsTooEarly()", "dead",
                 "dFailsAfterAnEarlyCheck()", "on purpose", "fFailsDuringAnOutage()", "on purpose",
                 "fFailsDuringAnOutageWhileAttached()", "on purpose",
                 "gFailsWithAKilledNode()", "on purpose", "hHidesAFailedCheck()", "never applied",
@@ -360,8 +360,7 @@ class TestEndTest {
 
     @Test
     void theCheckIsRepeatedAfterTheApplicationHasStopped() {
-        assertTrue(failures.get(WritesWhileStopping.class).toString().contains("klamm has warned"));
-        assertEquals(Map.of(), failuresByDefault);
+        assertTrue(failuresByDefault.toString().contains("1 more record after"), failuresByDefault::toString);
     }
 
     @Test

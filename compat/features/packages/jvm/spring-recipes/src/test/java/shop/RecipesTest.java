@@ -2,10 +2,10 @@ package shop;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.fasterxml.jackson.annotation.JsonProperty;
 import dev.klamm.Batch;
-import dev.klamm.ControlException;
 import dev.klamm.Klamm;
 import dev.klamm.spring.KlammBroker;
 import java.time.Duration;
@@ -65,31 +65,21 @@ class RecipesTest {
         CHARGED.clear();
     }
 
-    private void handle(String id) {
+    private void expectNoDeadLetterFor(String id) {
         klamm.produce(Batch.to("orders").value(new Order(id), new JsonSerializer<>()));
-        klamm.within(Duration.ofMinutes(1)).awaitLag("billing", "orders", 0);
+        klamm.within(Duration.ofMinutes(1)).expect("orders-dlt", List.of());
     }
 
     @Test
-    void aCorrectListenerPassesBothChecks() {
-        handle("tea");
-        klamm.checkMaxRecords("orders-retry", 0, Duration.ofSeconds(1));
-        klamm.checkMaxRecords("orders-dlt", 0, Duration.ofSeconds(5));
+    void aCorrectListenerPasses() {
+        expectNoDeadLetterFor("tea");
         assertEquals(List.of("tea"), CHARGED);
     }
 
     @Test
-    void aBugShowsInTheRetryTopic() {
-        handle("poison");
-        assertThrows(ControlException.class, () -> klamm.checkMaxRecords("orders-retry", 0, Duration.ofSeconds(1)));
-        klamm.within(Duration.ofMinutes(1)).awaitRecords("orders-dlt", 1); // so that no retry reaches the next test
-    }
-
-    @Test
-    void aBugShowsInTheDeadLetterTopicAfterAllBackOffs() {
-        klamm.within(Duration.ofMinutes(1)).awaitMembers("billing-retry", 1);
-        handle("poison");
-        assertThrows(ControlException.class, () -> klamm.checkMaxRecords("orders-dlt", 0, Duration.ofSeconds(5)));
+    void aBugShowsAfterAllBackOffs() {
+        String failure = assertThrows(AssertionError.class, () -> expectNoDeadLetterFor("poison")).getMessage();
+        assertTrue(failure.contains("a record that is not expected") && failure.contains("a bug"), failure);
     }
 
     @Test

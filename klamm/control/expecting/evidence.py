@@ -1,0 +1,100 @@
+"""Judges whether the application has dealt with the test's input. Each judge returns what is missing, or ""."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from klamm.client.completeness import partition_names
+from klamm.control.waiting.lag import explanations
+from klamm.tuples import NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping, Sequence
+
+    from klamm.control.deliveries import Reads
+    from klamm.control.waiting.lag import Lag
+    from klamm.kproto.request import TopicPartition
+
+
+class Subscriber(NamedTuple):
+    """A group, with its lag in each partition that it reads and that has input."""
+
+    group_id: str
+    is_share: bool
+    lags: Mapping[TopicPartition, Lag]
+
+
+class InputFacts(NamedTuple):
+    """What has become of a test's input, which is never in the expected topic.
+
+    - `produced` has the offsets that `produce` has written.
+    - `firsts` has the first offset that anyone has written since the test began. That includes input from an HTTP
+      request, and what the application has written to a retry or repartition topic.
+    - `retries` has those of these partitions that are in retry topics, unless the test has used their topic itself.
+    - `grown` has the partitions that have got records while these facts were collected.
+    """
+
+    produced: Mapping[TopicPartition, range]
+    firsts: Mapping[TopicPartition, int]
+    subscribers: Sequence[Subscriber]
+    reads: Reads
+    retries: Collection[TopicPartition] = ()
+    grown: Collection[TopicPartition] = ()
+
+
+def undelivered(produced: Mapping[TopicPartition, range], reads: Reads) -> set[TopicPartition]:
+    """Return the partitions whose last input record has not been sent to any client."""
+    lasts = {partition: offsets[-1] for partition, offsets in produced.items()}
+    return lasts.keys() - reads.reaching(lasts) if reads.is_complete else set()
+
+
+def judge_delivery(facts: InputFacts) -> str:
+    """Judge the input for a list with records. These are evidence themselves, so it needs no commits."""
+    reads = facts.reads
+    if not (waiting := undelivered(facts.produced, reads)):
+        return ""
+    if not (begun := reads.reaching(facts.firsts)):
+        return _nobody_has_read(facts, waiting)
+    # A topic without a reader can have reference data. A consumer without a group shows only by its fetches.
+    waiting &= begun.union(*(each.lags for each in facts.subscribers))
+    # A test can check that its consumer leaves out earlier records, after a `seek` or by starting at the end.
+    waiting -= {key for each in facts.subscribers for key, lag in each.lags.items() if not lag.total}
+    waiting -= {key for _, key, end in reads.ends if key in waiting and end >= facts.produced[key].stop}
+    return f"no client has been sent all input in {partition_names(waiting)}" if waiting else ""
+
+
+def judge_commits(facts: InputFacts) -> str:
+    """Judge the input for an empty list, which has only the groups' commits as evidence."""
+    reads = facts.reads
+    if not facts.firsts:
+        return "the test has given its application no input"
+    for group_id, is_share, lags in facts.subscribers:
+        if behind := [key for key, lag in lags.items() if lag.total]:
+            positions = {key: lags[key].position for key in behind}
+            reasons = explanations(lags, reads.maybe_of_group(group_id).reaching(positions), is_share=is_share)
+            return "; ".join([f"group {group_id} has not committed the input in {partition_names(behind)}", *reasons])
+    # One group may have passed a record on to another, whose lag had been read before.
+    if grown := [key for key in facts.grown if any(key[0] in dict(each.lags.keys()) for each in facts.subscribers)]:
+        return f"there is still new input in {partition_names(grown)}"
+    # Spring gives each retry topic a group of its own, which can join long after the first one.
+    if unread := set(facts.retries).difference(*(each.lags for each in facts.subscribers)):
+        return f"no group reads the retries in {partition_names(unread)} yet"
+    for group_id, _, lags in facts.subscribers:
+        if not reads.is_complete or reads.maybe_of_group(group_id).reaching({key: facts.firsts[key] for key in lags}):
+            return ""
+    if facts.subscribers:
+        group_id, _, lags = facts.subscribers[0]
+        return (
+            f"group {group_id} has skipped the input in {partition_names(lags)}. To read the existing records, set "
+            "auto.offset.reset to earliest"
+        )
+    if reads.is_complete and not reads.reaching(facts.firsts):
+        return _nobody_has_read(facts, facts.produced or facts.firsts)
+    return f"no group has committed the input in {partition_names(facts.produced or facts.firsts)}"
+
+
+def _nobody_has_read(facts: InputFacts, partitions: Collection[TopicPartition]) -> str:
+    cause = "The application is still starting, or reads another topic"
+    if facts.subscribers:
+        cause = f"Group {facts.subscribers[0].group_id} is still starting, or has started after these records"
+    return f"nobody has read the input in {partition_names(partitions)}. {cause}"

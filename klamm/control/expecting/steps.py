@@ -1,0 +1,135 @@
+"""The `expect` control. In each of its steps, a record that is not expected fails it at once."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import TYPE_CHECKING, Any, Final
+
+from klamm.client.completeness import partition_names
+from klamm.control.catching_up import finders
+from klamm.control.catching_up.barrier import catch_up
+from klamm.control.errors import BAD_ARGUMENT, TIMED_OUT, UNEXPECTED, ControlError, ExpectationError, NotYet
+from klamm.control.expecting.evidence import judge_commits, judge_delivery, undelivered
+from klamm.control.expecting.input import input_facts, produced_beside
+from klamm.control.expecting.output import Output
+from klamm.control.record_lines import comparison
+from klamm.control.scopes import AbsenceCheck
+from klamm.control.tracking.consumers import reads_of
+from klamm.control.tracking.ledger import add_returned, keep_check, watch_share_group
+from klamm.control.tracking.timeline import Timeline
+from klamm.control.waiting.holding import hold
+from klamm.control.waiting.record_counts import find_mistyped_topic
+from klamm.findings import Kind
+from klamm.kproto.errors import KafkaError
+from klamm.metadata.controller.topic_names import invalid_name_reason
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from klamm.control.call import ControlCall
+    from klamm.schemas.record_json import DecodedRecord
+
+_PROBLEMS: Final = {
+    "unexpected": "a record that is not expected",
+    "surplus": "a record more often than expected",
+    "order": "the records of one key in another order than expected",
+}
+_DIAGNOSIS_S: Final = 1.0
+_WAY_OUT: Final = 'If that is intended, pass during, such as "1s", to watch the topic for that long instead'
+
+
+async def expect(
+    call: ControlCall, *, topic: str, records: Sequence[Mapping[str, Any]], during: int | None
+) -> list[DecodedRecord]:
+    if reason := invalid_name_reason(topic):
+        raise ControlError(BAD_ARGUMENT, f"expect needs the name of one topic. {reason}")
+    output = Output(call, topic, records)
+    try:
+        await call.retry(lambda: _check_complete(output))
+        if not during:
+            await call.retry(lambda: _check_input(call, output))
+        else:
+            await hold(call, during, lambda _: _read(output))
+        await _await_transactions(call, output)
+    except TimeoutError:
+        raise await _timeout(call, output) from None
+    topic_id, offsets, _ = output.position
+    if not topic_id:
+        await find_mistyped_topic(call, topic)
+    add_returned(call.cluster, topic, output.records, offsets)
+    shown = comparison(records, output.records, output.pairing.entries)
+    keep_check(call, AbsenceCheck(topic, None, len(records), len(records), topic_id, offsets, expectation=shown))
+    return output.in_expected_order()
+
+
+async def _read(output: Output) -> None:
+    await output.read()
+    if problem := output.pairing.problem:
+        raise _failure(UNEXPECTED, output, f"topic {output.topic} has {_PROBLEMS[problem]}", "expect: ")
+
+
+async def _check_complete(output: Output) -> None:
+    await _read(output)
+    if (count := len(output.records)) < len(output.expected):
+        topic_id, offsets, ends = output.position
+        reason = f"topic {output.topic} has {count} of {len(output.expected)} expected records"
+        if blocked := [key for key, end in ends.items() if offsets[key] < end]:
+            reason += f"; an open transaction holds back records in {partition_names(blocked)}"
+        raise NotYet(reason if topic_id else f"topic {output.topic} does not exist")
+
+
+async def _check_input(call: ControlCall, output: Output) -> None:
+    if not output.expected:
+        facts = await input_facts(call, output.topic)
+        gap = judge_commits(facts)
+        for each in facts.subscribers:
+            if each.is_share:
+                watch_share_group(call, each.group_id, each.lags)
+    elif not (gap := await _delivery_gap(call, output.topic)):
+        return
+    if gap:
+        await _read(output)
+        raise NotYet(f"{gap}. {_WAY_OUT}")
+
+
+async def _delivery_gap(call: ControlCall, topic: str) -> str:
+    produced = produced_beside(call, topic)
+    if Kind.UNREAD_INPUT in call.allowed or not produced or not undelivered(produced, await reads_of(call.cluster)):
+        return ""
+    return judge_delivery(await input_facts(call, topic))
+
+
+async def _await_transactions(call: ControlCall, output: Output) -> None:
+    """Read what the topic has by now, including the records of the transactions that are still open."""
+    await catch_up(call, finders.of_topic(output.topic))
+    await call.retry(lambda: _read(output))
+    topic_id, _, ends = output.position
+
+    def blocked() -> list[tuple[str, int]]:
+        now = output.position
+        return [key for key, end in ends.items() if now.topic_id == topic_id and now.offsets[key] < end]
+
+    async def attempt() -> None:
+        await _read(output)
+        if partitions := blocked():
+            raise NotYet(f"an open transaction holds back records in {partition_names(partitions)}")
+
+    if blocked() and Kind.HIDDEN_RECORDS not in call.allowed:
+        await call.retry(attempt)
+
+
+async def _timeout(call: ControlCall, output: Output) -> ExpectationError:
+    reason = call.silence if call.missing is None else call.missing.reason
+    if len(output.records) < len(output.expected):  # unread input would explain that
+        with contextlib.suppress(KafkaError, ControlError, TimeoutError):
+            async with asyncio.timeout(_DIAGNOSIS_S):
+                reason = "; ".join(filter(None, [reason, await _delivery_gap(call, output.topic)]))
+    reason += call.cluster.singleton(Timeline).ended_text()
+    return _failure(TIMED_OUT, output, f"timed out after {call.timeout_s:g} s: {reason}", "expect ")
+
+
+def _failure(status: int, output: Output, reason: str, prefix: str) -> ExpectationError:
+    saw = {"topic": output.topic, "records": len(output.records)}
+    details = comparison(output.expected, output.records, output.pairing.entries)
+    return ExpectationError(status, reason, saw, prefix=prefix, details=details)

@@ -1,0 +1,155 @@
+"""`expect` with an empty list returns only when each kind of consumer has dealt with the input."""
+
+import threading
+from contextlib import closing
+
+import pytest
+from confluent_kafka import Consumer, ShareConsumer, TopicPartition
+
+from klamm.testing import Cluster, ExpectationError
+from tests.control.members import member, produce, producer_of
+
+QUICK = {"fetch.wait.max.ms": 10, "auto.offset.reset": "earliest", "enable.auto.commit": False, "log_level": 0}
+AUTOMATIC = {"enable.auto.commit": True, "auto.commit.interval.ms": 20}
+
+
+@pytest.fixture
+def cluster():
+    groups = {"workers": {"config": {"share.auto.offset.reset": "earliest"}}}
+    with Cluster(topics=["orders:2", "orders-retry", "orders-dlq", "changelog"], groups=groups) as cluster:
+        yield cluster
+
+
+class Stage:
+    """A consumer that stops at each record until `gate` opens, and then writes that record to `target`."""
+
+    def __init__(self, cluster, style, topic="orders", target="changelog", group="billing"):
+        self.cluster, self.style, self.topic, self.target, self.group = cluster, style, topic, target, group
+        self.gate, self.has_record = threading.Event(), threading.Event()
+
+    def run(self):
+        is_transactional = self.style == "transactional"
+        producer = producer_of(self.cluster, **{"transactional.id": "billing"} if is_transactional else {})
+        if is_transactional:
+            producer.init_transactions(30)
+        with closing(self._consumer()) as consumer:
+            while True:
+                polled = consumer.poll(0.01)
+                for record in polled if self.style == "share" else [polled] * (polled is not None):
+                    self._handle(consumer, producer, record)
+
+    def _consumer(self):
+        config = self.cluster.client_config
+        if self.style == "share":
+            consumer = ShareConsumer(config | {"group.id": "workers", "log_level": 0})
+        else:
+            own = {"automatic": AUTOMATIC | {"enable.auto.offset.store": False}, "new": {"group.protocol": "consumer"}}
+            consumer = Consumer(config | QUICK | {"group.id": self.group} | own.get(self.style, {}))
+        if self.style in ("assigned", "no group"):
+            consumer.assign([TopicPartition(self.topic, 0, 0)])
+        else:
+            consumer.subscribe([self.topic])
+        return consumer
+
+    def _handle(self, consumer, producer, record):
+        self.has_record.set()
+        while not self.gate.wait(0.01):
+            pass
+        if self.style == "transactional":
+            producer.begin_transaction()
+        producer.produce(self.target, record.value())
+        assert producer.flush(30) == 0
+        if self.style == "transactional":
+            offsets = consumer.position(consumer.assignment())
+            producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), 30)
+            producer.commit_transaction(30)
+        elif self.style == "automatic":
+            consumer.store_offsets(record)
+        elif self.style not in ("share", "no group"):
+            consumer.commit(record, asynchronous=False)
+
+
+def is_waiting(cluster, cause):
+    with pytest.raises(ExpectationError, match=f"{cause}.*pass during") as raised:
+        cluster.expect("orders-dlq", [], timeout=0.05)
+    return raised.value.status == 408
+
+
+@pytest.mark.parametrize("style", ["manual", "new", "automatic", "transactional", "share", "assigned"])
+@pytest.mark.parametrize("target", ["changelog", "orders-dlq"])
+def test_the_verdict_comes_after_the_commit(cluster, style, target):
+    produce(cluster, "orders", "tea")  # as an HTTP endpoint would
+    stage = Stage(cluster, style, target=target)
+    with cluster.run(stage.run):
+        assert stage.has_record.wait(60) and is_waiting(cluster, "committed the input in orders-0")
+        stage.gate.set()
+        if target == "changelog":
+            assert cluster.expect("orders-dlq", [], timeout=60) == []
+        else:
+            with pytest.raises(ExpectationError, match="a record that is not expected"):
+                cluster.expect("orders-dlq", [], timeout=60)
+
+
+def test_a_retry_topic_is_followed(cluster):
+    first = Stage(cluster, "manual", target="orders-retry")
+    second = Stage(cluster, "manual", "orders-retry", "orders-dlq", "billing-retry")
+    first.gate.set()
+    cluster.produce("orders", "tea")
+    cluster.run(first.run)
+    cluster.wait(group="billing", lag=0, timeout=60)
+    assert is_waiting(cluster, "no group reads the retries in orders-retry-0")
+    with cluster.run(second.run):
+        assert second.has_record.wait(60)
+        assert is_waiting(cluster, "group billing-retry has not committed the input in orders-retry-0")
+        second.gate.set()
+        cluster.expect("orders-dlq", [{"value": "tea"}], timeout=60)
+
+
+def test_a_consumer_without_a_group_suffices_only_for_a_list_with_records(cluster):
+    cluster.produce("orders", "tea")
+    cluster.produce("prices", "unread reference data")
+    stage = Stage(cluster, "no group")
+    stage.gate.set()
+    with cluster.run(stage.run):
+        cluster.expect("changelog", [{"value": "tea"}], timeout=60)
+        assert is_waiting(cluster, "no group has committed")
+
+
+def test_a_list_with_records_waits_until_all_input_is_delivered(cluster):
+    produce(cluster, "changelog", "complete")
+    with closing(Consumer(cluster.client_config | QUICK | {"group.id": "billing"})) as consumer:
+        consumer.subscribe(["orders"])
+        cluster.produce("orders", "tea", partition=0)
+        assert consumer.poll(60).value() == b"tea"
+        consumer.pause([TopicPartition("orders", 1)])
+        with cluster.fault("hold", api="Fetch", side="request", times=0) as held:
+            cluster.wait(fault=held)
+            cluster.produce("orders", "milk", partition=1)
+            with pytest.raises(ExpectationError, match="no client has been sent all input in orders-1"):
+                cluster.expect("changelog", [{}], timeout=0.05)
+        consumer.resume([TopicPartition("orders", 1)])
+        assert cluster.expect("changelog", [{}], timeout=60)
+
+
+def test_a_stopped_application_and_the_group_of_an_earlier_one(cluster):
+    with member(cluster, "earlier", "orders"):
+        cluster.wait(group="earlier", timeout=60)
+    cluster.produce("orders", "tea")
+    with member(cluster, "billing", "orders"):
+        cluster.wait(group="billing", lag=0, timeout=60)
+    assert cluster.expect("orders-dlq", []) == []
+
+
+def test_an_offset_that_the_test_has_set_is_no_evidence(cluster):
+    cluster.produce("orders", "tea")
+    cluster.seek("billing", "orders", to="latest")
+    assert is_waiting(cluster, "group billing has skipped the input")
+
+
+def test_a_crash_ends_it(cluster):
+    def crash():
+        raise KeyError("price")
+
+    cluster.run(crash)
+    with pytest.raises(KeyError, match="price"):
+        cluster.expect("orders-dlq", [{}], timeout="1h")
