@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from typing import TYPE_CHECKING, Any
 
-from klamm.control.disruptions.faults import INTERNAL
+from klamm.control.disruptions.fault_ledger import INTERNAL
 from klamm.explore.names import topics_in_order
 
 if TYPE_CHECKING:

@@ -30,7 +30,7 @@ def test_hits_survive_a_kill_and_a_reset(process):
 
 
 def test_only_the_latest_hits_are_kept(monkeypatch):
-    monkeypatch.setattr("klamm.control.disruptions.faults._HITS_MAX", 2)
+    monkeypatch.setattr("klamm.control.disruptions.fault_ledger._HITS_MAX", 2)
     with Cluster() as cluster:
         for _ in range(3):
             with cluster.fault("error", **LISTING):

@@ -12,7 +12,7 @@ from confluent_kafka import Consumer, TopicPartition
 
 from compat.harness.waiting import eventually, wait_until, wait_until_ready
 from klamm.control.dispatch import describe
-from klamm.control.disruptions.faults import FaultLedger
+from klamm.control.disruptions.fault_ledger import FaultLedger
 from klamm.findings import Kind
 from klamm.kproto import apis, errors
 from klamm.kproto.messages.list_groups import ListGroupsRequest, ListGroupsResponse

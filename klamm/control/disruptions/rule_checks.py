@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from klamm.control.disruptions.faults import FaultLedger, RuleUse, find_unchecked
+from klamm.control.disruptions.fault_ledger import FaultLedger, RuleUse
+from klamm.control.disruptions.faults import find_unchecked
 from klamm.findings import Finding, Kind
 
 if TYPE_CHECKING:

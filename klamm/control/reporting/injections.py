@@ -13,7 +13,7 @@ from klamm.kproto.errors import name_of
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from klamm.control.disruptions.faults import FaultLedger
+    from klamm.control.disruptions.fault_ledger import FaultLedger
     from klamm.control.engine_interface import ReportRow
     from klamm.faults.rules import Rule
 

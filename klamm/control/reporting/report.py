@@ -44,7 +44,7 @@ async def report(call: ControlCall, *, since: int | None, hides_hits: bool = Fal
     """Return the report. `hides_hits` says that the test does not get the state of the fault rules from it."""
     result = await report_of(call, since or 0)
     if result["faults"] and not hides_hits:
-        from klamm.control.disruptions.faults import FaultLedger
+        from klamm.control.disruptions.fault_ledger import FaultLedger
 
         call.cluster.singleton(FaultLedger).note_shown(rule["id"] for rule in result["faults"])
     return result
@@ -58,7 +58,7 @@ async def report_of(call: ControlCall, since: int, scope: Scope | None = None) -
     first_ms = max(since, timeline.reset_ms)
     faults: list[results.RuleState] = []
     if "faults" in cluster.repeated:
-        from klamm.control.disruptions.faults import FaultLedger
+        from klamm.control.disruptions.fault_ledger import FaultLedger
         from klamm.control.reporting.injections import mark_injected
 
         ledger = cluster.singleton(FaultLedger)
@@ -112,7 +112,7 @@ def _timeline(
     entries = [each for each in own if each.is_after(since_ms)]
     entries += [Entry(row["time"], "group", row["text"]) for row in events]
     if "faults" in cluster.repeated:
-        from klamm.control.disruptions.faults import FaultLedger
+        from klamm.control.disruptions.fault_ledger import FaultLedger
 
         entries += [hit for hit in cluster.singleton(FaultLedger).hits if hit.time > since_ms]
     group_times = {each.time for each in entries if each.kind == "group"}

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.call import ControlCall
 from klamm.control.disruptions import faults, group_timers
+from klamm.control.disruptions.fault_ledger import INTERNAL
 from klamm.control.disruptions.groups import commit, groups_with_unaware_members, remove_members
 from klamm.control.disruptions.replicas import await_replication, positions
 from klamm.control.errors import NotYet
@@ -246,7 +247,7 @@ class FormerMembers:
             error="NOT_LEADER_OR_FOLLOWER",
             times=1 << 40,
             optional=True,
-            name=faults.INTERNAL,
+            name=INTERNAL,
         )
         try:
             await call.run_on_brokers(_observe, self, True)
