@@ -322,10 +322,8 @@ func readPages[R listed](ctx context.Context, c *Cluster, args Args, wanted int,
 		}
 		maps.Copy(args, Args{"count": wanted, "cursor": cursor, "matched": len(matching)})
 		warnings, err := c.send(ctx, "records", args, timeout, &page)
-		if err != nil {
+		if c.warnOfAll(warnings); err != nil {
 			return nil, err
-		} else if cursor == 0 { // each page repeats them
-			c.warnOfAll(warnings)
 		}
 		if cursor = page.Cursor; page.IsFirst {
 			matching = matching[:0]

@@ -85,7 +85,7 @@ class Cluster {
       .catch(this.#rethrow)
       .catch((error) => Promise.reject(asAssertion(name, error)));
     if (name === "node" && result.bootstrap_servers) this.#followRelocation(result);
-    for (const text of body.cursor ? [] : warnings) warn(`klamm: ${text}`);
+    for (const text of warnings) warn(`klamm: ${text}`);
     if (name === "fault") watcherOf().addedRule(this);
     if (name === "expect") watcherOf().expected(this);
     const converted = camelCase(result);

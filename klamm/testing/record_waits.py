@@ -24,9 +24,8 @@ def _verdict(result: object, record: Any) -> bool:
         problem = f"where has returned the function {result.__name__}, which is always true"
         if _is_data_of(record, getattr(result, "__self__", None)):  # such as `record.value["name"].isdigit`
             raise TypeError(f"{problem}: call it")
-        warn(
-            Kind.DOUBTFUL_FILTER, f"{problem}: call it, or return a boolean"
-        )  # a correct predicate can look up a handler
+        # A correct predicate can look up a handler.
+        warn(Kind.DOUBTFUL_FILTER, f"{problem}: call it, or return a boolean")
     return bool(result)
 
 

@@ -5,7 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from klamm.findings import Kind
 from klamm.testing import Cluster, ControlError, ControlTimeoutError
+from tests.finding_kinds import finds
 
 ROWS = [
     {"key": "1", "value": {"status": "paid", "items": [{"n": 1, "sku": "a"}], "rush": True}, "headers": {"via": "web"}},
@@ -149,3 +151,24 @@ def test_a_predicate_times_out_while_other_records_keep_arriving():
         cluster.produce("u", "other")
         with pytest.raises(ControlTimeoutError, match=r"records timed out after 0\.2 s: topic u has 0 of 1 matching"):
             cluster.records("u", where=lambda _: not cluster.produce("u", "other"), timeout=0.2)
+
+
+def test_a_predicate_gets_a_record_that_has_arrived_while_it_used_up_the_timeout():
+    with Cluster() as cluster:
+
+        def accepts(record):
+            if record.value == b"first":
+                cluster.produce("u", "wanted")
+                cluster.wait(topic="other", max_records=0, during="0.3s")
+            return record.value == b"wanted"
+
+        cluster.produce("u", "first")
+        assert [each.value for each in cluster.records("u", where=accepts, timeout=0.2)] == [b"wanted"]
+
+
+def test_a_predicates_pages_warn_once():
+    with Cluster() as cluster:
+        cluster.produce("u", "a")
+        with finds(Kind.TIME_UNIT) as caught:
+            cluster.records("u", where=lambda record: record.offset > 1 or not cluster.produce("u", "b"), timeout=5000)
+        assert len(caught) == 1

@@ -62,23 +62,31 @@ class _Progress(NamedTuple):
     blind: BlindSpots | None = None
 
 
+class _Cursor(NamedTuple):
+    """How far a page has read, and when its wait began. The first page that is read after the deadline `is_last`."""
+
+    progress: _Progress
+    began_ms: float
+    is_last: bool = False
+
+
 class _Cursors:
-    """How far the latest pages have read, and when their waits began."""
+    """The cursors of the latest pages, by id."""
 
     def __init__(self) -> None:
-        self._kept: dict[int, tuple[_Progress, float]] = {}
+        self._kept: dict[int, _Cursor] = {}
         self._last_id = 0
 
-    def resume(self, call: ControlCall, cursor: int | None) -> tuple[_Progress, float]:
-        """Return the progress at a cursor and the beginning of its wait, and shorten the call by the time since."""
+    def resume(self, call: ControlCall, cursor_id: int | None) -> _Cursor:
+        """Return a cursor, and shorten the call by the time since its wait began."""
         now_ms = call.cluster.clock.monotonic_ms()
-        progress, began_ms = self._kept.pop(cursor or 0, (_Progress(), now_ms))
-        call.extend(-min((now_ms - began_ms) / 1000, call.timeout_s))
-        return progress, began_ms
+        cursor = self._kept.pop(cursor_id or 0, _Cursor(_Progress(), now_ms))
+        call.extend(-min((now_ms - cursor.began_ms) / 1000, call.timeout_s))
+        return cursor
 
-    def keep(self, progress: _Progress, began_ms: float) -> int:
+    def keep(self, cursor: _Cursor) -> int:
         self._last_id += 1
-        self._kept[self._last_id] = progress, began_ms
+        self._kept[self._last_id] = cursor
         if len(self._kept) > _CURSORS_MAX:
             del self._kept[next(iter(self._kept))]
         return self._last_id
@@ -106,13 +114,13 @@ async def records(
     if where is not None and partition is None:
         partition = where.get("partition")
     query, matching = _Query(topic, partition, decode, where), dict[int, list[Any]]()
-    before, began_ms = call.cluster.singleton(_Cursors).resume(call, cursor)
-    progress, returns_page = before, cursor == 0 or (cursor is not None and call.remaining_ms > 0)
+    before, began_ms, has_ended = call.cluster.singleton(_Cursors).resume(call, cursor)
+    progress, is_last = before, call.remaining_ms <= 0
 
     async def attempt() -> list[Any]:
         nonlocal progress, matched
         try:
-            later, rows = await call.run_on_any_broker(_read, query, progress)
+            later, rows = (progress, {}) if has_ended else await call.run_on_any_broker(_read, query, progress)
         except ControlError as error:  # the application may still create the topic
             raise NotYet(error.message) if wanted and error.status == NOT_FOUND else error from None
         if later.topic_id != progress.topic_id:
@@ -122,7 +130,7 @@ async def records(
         for index, of_partition in rows.items():
             matching.setdefault(index, []).extend(of_partition)
         total = sum(map(len, matching.values())) if cursor is None else matched
-        if total < wanted and not (returns_page and matching):
+        if total < wanted and not (cursor is not None and matching):
             is_filtered = where is not None or cursor is not None
             reason = _shortage(topic, total, wanted, progress if is_filtered else None)
             reason += await call.run_on_any_broker(held_back, list(progress.positions))
@@ -131,7 +139,9 @@ async def records(
             await hidden_records(call, progress.positions)
         return [row for _, of_partition in sorted(matching.items()) for row in of_partition]
 
-    if not cursor:
+    if cursor:
+        call.findings.clear()  # the first page has had those about the arguments
+    else:
         await catch_up(call, finders.of_topic(topic, partition))
     try:
         found = await call.retry(attempt)
@@ -151,7 +161,7 @@ async def records(
             call.add_finding(miss.kind, f"records: {miss.text}")
     if cursor is None:
         return found
-    cursor = call.cluster.singleton(_Cursors).keep(progress, began_ms)
+    cursor = call.cluster.singleton(_Cursors).keep(_Cursor(progress, began_ms, is_last))
     return RecordPage(found, cursor, is_first=progress.topic_id != before.topic_id)
 
 

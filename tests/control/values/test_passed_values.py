@@ -13,8 +13,8 @@ import fastavro
 import pytest
 
 from klamm.findings import Kind
-from klamm.testing import Cluster, ControlError, ControlTimeoutError, KlammWarning
-from tests.finding_kinds import fails_with
+from klamm.testing import Cluster, ControlError, ControlTimeoutError
+from tests.finding_kinds import fails_with, finds
 from tests.schemas.converting import Converter, logical, record
 
 pytestmark = [
@@ -117,7 +117,7 @@ def test_a_documented_form_gets_no_warning(cluster, kind, value, expected):
 )
 def test_a_misleading_conversion_gets_one_warning(cluster, kind, value, message):
     topic = topic_with(cluster, record(f=kind))
-    with pytest.warns(KlammWarning, match=f"produce: record 1 of {topic}: value.f: .*{message}") as caught:
+    with finds(Kind.CHANGED_VALUE, f"record 1 of {topic}: value.f", message) as caught:
         cluster.produce(topic, values=[{"f": value}] * 2, value_schema="latest")
     assert (len(caught), len(cluster.records(topic))) == (1, 2)
 
@@ -187,10 +187,10 @@ def test_where_warns_of_what_it_cannot_look_into(cluster):
     cluster.produce("jobs", records=[{"key": "a", "value": {"status": "done"}}, {"key": "b", "value": b"\xff"}])
     assert offsets(cluster, "jobs", value={"status": "done"}) == [0]
     assert offsets(cluster, "jobs", key="a", value={"status": "failed"}) == []
-    with pytest.raises(KlammWarning, match="skipped the value at offset 1 of jobs-0, which cannot be decoded"):
+    with fails_with(Kind.DOUBTFUL_FILTER, "offset 1 of jobs-0"):
         offsets(cluster, "jobs", value={"status": "failed"})
     cluster.produce("jobs", repr({"status": "done"}))
-    with pytest.raises(KlammWarning, match="at offset 1 of jobs-0 and 1 more"):
+    with fails_with(Kind.DOUBTFUL_FILTER, "offset 1 of jobs-0 and 1 more"):
         offsets(cluster, "jobs", value={"status": "done"})
     assert len(cluster.records("jobs", where={"value": {"status": "done"}})) == 1
 
@@ -227,22 +227,25 @@ def test_decoded_json_keeps_null_and_binary_numbers_apart(cluster):
 
 
 @pytest.mark.parametrize(
-    "call",
+    ("kind", "call"),
     [
-        lambda cluster, time: cluster.requests(since=time),
-        lambda cluster, time: cluster.report(since=time),
-        lambda cluster, time: cluster.events(unasked_since=time),
-        lambda cluster, time: cluster.produce("times", "a", timestamp=time),
-        lambda cluster, time: cluster.produce("times", records=[{"value": "a", "timestamp": time}]),
-        lambda cluster, time: cluster.records("times", where={"timestamp": time + 1}, count=0),
+        (Kind.TIME_UNIT, lambda cluster, time: cluster.requests(since=time)),
+        (Kind.TIME_UNIT, lambda cluster, time: cluster.report(since=time)),
+        (Kind.TIME_UNIT, lambda cluster, time: cluster.events(unasked_since=time)),
+        (Kind.TIME_UNIT, lambda cluster, time: cluster.produce("times", "a", timestamp=time)),
+        (
+            Kind.CHANGED_VALUE,
+            lambda cluster, time: cluster.produce("times", records=[{"value": "a", "timestamp": time}]),
+        ),
+        (Kind.DOUBTFUL_FILTER, lambda cluster, time: cluster.records("times", where={"timestamp": time + 1}, count=0)),
     ],
     ids=["requests", "report", "events", "produce", "records of produce", "where"],
 )
-def test_seconds_in_place_of_milliseconds_get_a_warning(cluster, call):
+def test_seconds_in_place_of_milliseconds_get_a_warning(cluster, kind, call):
     cluster.produce("times", "a")
     for milliseconds in 0, 5, int(time.time() * 1000):
         call(cluster, milliseconds)
-    with pytest.warns(KlammWarning, match="looks like seconds"):
+    with finds(kind):
         call(cluster, 1_700_000_000)
 
 

@@ -412,8 +412,7 @@ public abstract class Controls {
         do {
             Map<String, Object> arguments = new LinkedHashMap<>(query);
             arguments.putAll(Map.of("count", wanted, "cursor", cursor, "matched", matching.size()));
-            Consumer<String> onWarning = cursor == 0 ? Controls::warn : repeated -> { };
-            Map<String, Object> page = Json.object(guarded(() -> send("records", arguments, onWarning)));
+            Map<String, Object> page = Json.object(control("records", arguments));
             if ((Boolean) page.get("is_first")) {
                 matching.clear();
             }
