@@ -193,6 +193,7 @@ def test_a_wrong_class_path_is_reported(build, boot, dependencies, warning):
 @pytest.mark.parametrize(
     ("boot", "runner", "test", "release"),
     [
+        ("3.0.13", "", "org.junit.jupiter.api.Test", "3.0"),
         ("2.7.18", "", "org.junit.jupiter.api.Test", "2.8"),
         (
             "2.1.18.RELEASE",
@@ -202,7 +203,7 @@ def test_a_wrong_class_path_is_reported(build, boot, dependencies, warning):
         ),
     ],
 )
-def test_spring_boot_2_is_told_that_it_is_too_old(tmp_path, boot, runner, test, release):
+def test_an_old_spring_boot_is_told_so(tmp_path, boot, runner, test, release):
     """Boot's parent selects its own Surefire, whose launcher is older than the project's JUnit."""
     build = Maven(tmp_path)
     build.declare("", [SPRING, KLAMM, "org.springframework.boot:spring-boot-starter-test"])

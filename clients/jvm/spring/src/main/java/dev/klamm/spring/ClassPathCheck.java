@@ -3,7 +3,6 @@ package dev.klamm.spring;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.function.Consumer;
 import org.junit.platform.launcher.LauncherSession;
 import org.junit.platform.launcher.LauncherSessionListener;
 import org.junit.platform.launcher.TestExecutionListener;
@@ -21,7 +20,7 @@ public final class ClassPathCheck {
     public static final class AtSession implements LauncherSessionListener {
         @Override
         public void launcherSessionOpened(LauncherSession session) {
-            runOnce(Warnings::printLoudly);
+            runOnce();
         }
     }
 
@@ -29,7 +28,7 @@ public final class ClassPathCheck {
     public static final class AtPlan implements TestExecutionListener {
         @Override
         public void testPlanExecutionStarted(TestPlan plan) {
-            runOnce(Warnings::printToBoth);
+            runOnce();
         }
     }
 
@@ -37,7 +36,7 @@ public final class ClassPathCheck {
     public static final class AtContext implements ContextCustomizerFactory {
         @Override
         public ContextCustomizer createContextCustomizer(Class<?> test, List<ContextConfigurationAttributes> found) {
-            runOnce(Warnings::printToBoth);
+            runOnce();
             return null;
         }
     }
@@ -48,9 +47,9 @@ public final class ClassPathCheck {
     private ClassPathCheck() {
     }
 
-    private static void runOnce(Consumer<String> print) {
+    private static void runOnce() {
         if (!HAS_RUN.getAndSet(true)) {
-            problem().ifPresent(print);
+            problem().ifPresent(Warnings::printLoudly);
         }
     }
 

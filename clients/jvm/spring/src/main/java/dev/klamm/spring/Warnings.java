@@ -13,18 +13,10 @@ final class Warnings {
         System.err.println("klamm: " + text);
     }
 
-    /** Writes to the process's own standard error, because Gradle hides System.err by default. */
+    /** Prints twice, because Gradle hides System.err by default, and Surefire 2 the process's own standard error. */
     static void printLoudly(String text) {
-        new PrintStream(new FileOutputStream(FileDescriptor.err), true).print(framed(text));
-    }
-
-    /** Also writes to System.err, because Surefire 2 hides the process's own standard error. */
-    static void printToBoth(String text) {
-        printLoudly(text);
-        System.err.print(framed(text));
-    }
-
-    private static String framed(String text) {
-        return String.format("%s%nklamm: %s%n%1$s%n", "*".repeat(100), text);
+        String framed = String.format("%s%nklamm: %s%n%1$s%n", "*".repeat(100), text);
+        new PrintStream(new FileOutputStream(FileDescriptor.err), true).print(framed);
+        System.err.print(framed);
     }
 }
