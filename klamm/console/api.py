@@ -88,6 +88,7 @@ class ConsoleApi:
             "/api/record": self._records.one,
             "/api/groups": watching(groups.page),
             "/api/group": watching(groups.describe),
+            "/api/group/stuck": watching(observations.stuck_members),
             "/api/rebalances": rebalances.page,
             "/api/activity/groups": rebalances.events,
             "/api/connections": connections.page,

@@ -139,6 +139,7 @@ class _Extraction:
                 read = Read(
                     entry.time_s, client, *partition, offset, end, row.log_end, entry.response_s or entry.time_s,
                     row.error_code, content.is_read_committed, is_fully_logged and before is None, 0.0,
+                    entry.connection,
                 )  # fmt: skip
                 self._facts.reads.append(read)
                 self._read_connections.append(connection)

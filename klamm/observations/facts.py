@@ -70,6 +70,7 @@ class Read(NamedTuple):
     is_committed: bool
     is_first: bool
     active_s: float
+    connection: int = -1
 
 
 class Offset(NamedTuple):

@@ -1,6 +1,7 @@
 """The observations in the report and in the console, on different clusters and with an incomplete request log."""
 
 import pytest
+from confluent_kafka import TopicPartition
 
 from compat.harness.waiting import wait_until
 from klamm.observations import facts
@@ -38,6 +39,21 @@ def test_the_console_shows_what_the_report_has_without_using_up_faults(cluster):
     cluster.reset()
     assert kinds(cluster) == []
     wait_until(lambda: in_console(console) == [], "the console has forgotten them")
+
+
+def test_the_console_names_a_member_while_it_is_stuck(cluster):
+    console = Console({"console": cluster.console_url})
+    fill(cluster, "one", 1)
+    with consumer(cluster, "one", fetch_wait_max_ms=10) as client:
+        for attempt in range(1, 15):
+            (record,) = take(client, 1)
+            if attempt == 10:  # as many as Spring's default policy makes
+                assert console.get("group/stuck", id="billing") == {"texts": []}
+            client.seek(TopicPartition("one", 0, 0))
+        (text,) = wait_until(lambda: console.get("group/stuck", id="billing")["texts"], "the console has noticed")
+        assert "app has fetched offset 0 of one-0 1" in text
+        commit(client, record, 1)
+        assert console.get("group/stuck", id="billing") == {"texts": []}
 
 
 def test_only_the_newest_facts_are_kept(cluster, monkeypatch):

@@ -40,10 +40,16 @@ export function GroupPage({ parameters, cluster }) {
     </div>
     <${Tabs} current=${tab} items=${Object.entries(TABS).map(([key, text]) => [key, text, to(key)])} />
     <${Status} of=${live} />
+    ${group?.members.length > 0 && group.lag !== 0 && html`<${Stuck} id=${id} />`}
     ${tab === "partitions" && group && html`<${Partitions} group=${group} sort=${sort} />`}
     ${tab === "members" && group && html`<${Members} members=${group.members} />`}
     ${tab === "rebalances" && html`<${Rebalances} group=${id} offset=${offsetOf(parameters)} />`}
     ${reset && (group || live.problem) && html`<${Reset} id=${id} group=${group} cluster=${cluster} reload=${live.reload} />`}`;
+}
+
+function Stuck({ id }) {
+  const { value } = useLive(api("group/stuck", { id }));
+  return html`<${Warnings} title="Stuck" texts=${value?.texts} />`;
 }
 
 function Changes({ group: { id, topics }, reload }) {

@@ -22,6 +22,7 @@ from klamm.control.reporting.missed_records import deleted_by_retention, skipped
 from klamm.control.reporting.missing_steps import MissingSteps, no_client
 from klamm.control.reporting.stuck_clients import stuck_clients
 from klamm.control.reporting.traffic import NAMES_MAX, listed
+from klamm.observations.retries import ENDLESS_MIN, describe_retries
 from klamm.system.humanize import counted
 
 if TYPE_CHECKING:
@@ -34,8 +35,6 @@ if TYPE_CHECKING:
     from klamm.kproto.request import TopicPartition
 
 _REPEATS_MIN: Final = 5
-_ENDLESS_MIN: Final = 12
-"""Spring's default error handler tries a record ten times."""
 _UNEXPLAINED_MIN: Final = 3
 """How many connections must end without a reason, if other clients work. A healthy test can have one or two."""
 
@@ -258,13 +257,9 @@ class Diagnosis:
 
     async def _repeated_fetches(self, *, is_unexplained: bool) -> list[str]:
         """Name a stuck consumer. Unless a failure lacks a cause, that takes more retries than any usual policy has."""
-        least = _REPEATS_MIN if is_unexplained else _ENDLESS_MIN
-        return [
-            f"Consumer {client_id} has fetched offset {offset} of {partition_names([key])} {count} times, and has got "
-            "records each time. The application or its library may fail at that record, and retry it without end."
-            for (client_id, _, key, offset), count in (await self._traffic.deliveries()).most_common(1)
-            if count >= least
-        ]
+        least = _REPEATS_MIN if is_unexplained else ENDLESS_MIN
+        most = (await self._traffic.deliveries()).most_common(1)
+        return [describe_retries(attempt, count) for attempt, count in most if count >= least]
 
 
 def _has_only_aborted(topic: TopicFacts) -> bool:

@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Final
 
 from klamm.control.requests.listing import request_facts
 from klamm.control.tracking.timeline import Timeline
+from klamm.observations.retries import Attempt
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from klamm.control.call import ControlCall
     from klamm.control.requests.decoding import Request
-    from klamm.kproto.request import TopicPartition
 
 NAMES_MAX: Final = 5
 
@@ -44,10 +44,10 @@ class Traffic:
             self.has_dropped |= dropped > 0
         return sorted((each for api in apis for each in self._by_api[api]), key=lambda each: each.time)
 
-    async def deliveries(self) -> Counter[tuple[str | None, tuple[int, int], TopicPartition, int]]:
-        """Count the Fetch responses that had records, by client id, connection, partition and fetch offset."""
+    async def deliveries(self) -> Counter[Attempt]:
+        """Count the Fetch responses that had records."""
         return Counter(
-            (each.client_id, each.connection, (row.topic, row.partition), row.offset)
+            Attempt(each.client_id, each.connection, (row.topic, row.partition), row.offset)
             for each in await self.of("Fetch")
             for row in each.content.fetches
             if row.has_records and row.offset is not None

@@ -134,5 +134,6 @@ NOT_READING = {
     "needs no cluster": ["format", "log", "kproto", "completion", "version", "kafka-storage"],
     "carries the events of another route": ["/api/polls", "/api/polls/next", "/api/polls/end"],
     "shows events as they happen, and has no result": ["/api/activity", "/api/activity/groups"],
+    "adds a notice to the result of another route": ["/api/group/stuck"],
 }  # fmt: skip
 """A command also stands for its subcommands."""
