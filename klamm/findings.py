@@ -54,6 +54,7 @@ class Kind(Enum):
         _STOPS,
         "A share group has run out of delivery attempts for a record, and the test has not noticed.",
     )
+    EARLIER_DATA = _STOPS, "`reset` would delete undeclared data that a data directory had at startup."
     MISTYPED_NAME = _WARNS, "`events` or `requests` has found nothing for a name that is a typo for another."
     ABSENT_MEMBER = _WARNS, "A static member counts for a wait, although it is not connected."
     DOUBTFUL_FILTER = _WARNS, "`where` matches every record, or may have missed one by mistake."
@@ -95,7 +96,7 @@ IN_SEEDS: Final = (Kind.FOREIGN_SCHEMA, Kind.KEY_PLACEMENT, Kind.RETENTION, Kind
 """The kinds that a seed's key `allow` accepts."""
 IN_TESTS: Final = (
     Kind.MISTYPED_TOPIC, Kind.FILTER, Kind.UNREAD_INPUT, Kind.SKIPPED_INPUT, Kind.HIDDEN_RECORDS, Kind.LATE_RECORD,
-    Kind.DROPPED_RECORD, Kind.UNNOTICED_CORRUPTION, Kind.PARTIAL_COMMIT, Kind.EARLIER_CRASH,
+    Kind.DROPPED_RECORD, Kind.UNNOTICED_CORRUPTION, Kind.PARTIAL_COMMIT, Kind.EARLIER_CRASH, Kind.EARLIER_DATA,
 )  # fmt: skip
 """The kinds that a control or a test can allow. An unused rule has `optional` instead, and a shutdown `stop_status`."""
 AT_STARTUP: Final = (*IN_SEEDS, Kind.PUBLIC_PASSWORDS, Kind.MISSING_PROTECTION, *IN_TESTS)

@@ -258,7 +258,8 @@ class Controls(ABC, Generic[FaultHandle]):
     ) -> results.Deletion:
         """Delete all topics, groups and schemas, and create the declared topics and records again.
 
-        This also deletes what a data directory had at startup. Clients can stay connected.
+        Clients can stay connected. If a data directory had undeclared topics, records or schemas at startup, the reset
+        refuses to delete them, unless you allow `earlier-data`.
 
         Args:
             keep: What to leave as it is: any of "users", "acls", "quotas" and "settings", or "all". The default is

@@ -64,6 +64,17 @@ class Seed(NamedTuple):
     in_tables: Collection[str] = ()
     allowed: frozenset[Kind] = frozenset()
 
+    @property
+    def subjects(self) -> list[str]:
+        """The subjects that the seed registers, including those of the files that its schemas refer to."""
+        return [
+            name
+            for subject, schema in self.schemas
+            for name in (
+                [subject] if isinstance(schema, dict) else [*(each.subject for each in schema.files[:-1]), subject]
+            )
+        ]
+
 
 def implied_schema_parts(fields: Mapping[str, Any]) -> list[str]:
     """Return which of "key" and "value" a topic's subject would encode: objects for which no schema is chosen."""

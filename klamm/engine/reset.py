@@ -16,6 +16,7 @@ from klamm.control.errors import NotYet
 from klamm.control.rollback.baseline import restore_features
 from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.deletion_report import report_deletion
+from klamm.control.rollback.earlier_data import protect_earlier_data
 from klamm.control.rollback.former_topics import describe_definitions
 from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.reset import held_for_members, topics_to_create
@@ -103,6 +104,7 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None, keep_to
     deleted_topics: set[str] = set()
     aborted: set[str] = set()
     expelled: dict[str, list[str]] = {}
+    await protect_earlier_data(call, keeps_topics=keep_topics)
     hint_at_shared_failures(call, "reset")
     await end_outage_for_reset(call)
     async with released_at_exit(call), fenced_transactions(call) as transactions:

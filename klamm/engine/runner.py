@@ -23,6 +23,7 @@ from klamm.engine.plan import plan_kafka
 from klamm.engine.releases import version_of
 from klamm.kproto.message_summary import TopicNames
 from klamm.kproto.release import KAFKA_VERSION
+from klamm.launch.control_setup import prepare_for_tests
 from klamm.launch.initial_topics import initial_seed
 from klamm.launch.ports import Ports
 from klamm.launch.runner import NO_LIMIT_S, Runner
@@ -99,10 +100,11 @@ class KafkaRunner(Runner):
         )
         await self._start_nodes()
         self.controlled, cluster.seed, call = cluster, self._seed, cluster.new_call(self.timeout_s)
-        cluster.addresses, cluster.scopes.own.allowed = self.ready, self._spec.allowed.kinds
+        cluster.addresses = self.ready
         try:
             await call.wait_for_metadata()
             await cluster.start_observing(call)
+            await prepare_for_tests(call, self._spec)
             if self._seed is not None:
                 await apply_seed(self._seed, call, is_stored=False)
         except ControlError as error:

@@ -43,7 +43,7 @@ async def take_control(
     if has_controls and cluster.brokers:  # a node that is only a controller has no clients to observe
         await start_observing(cluster)
         manage_request_log(cluster)
-        await _prepare_scopes(cluster, plan.spec)
+        await prepare_for_tests(cluster.new_call(timeout_s), plan.spec)
     if plan.spec.faults:
         from klamm.control.disruptions.faults import adopt
 
@@ -56,14 +56,14 @@ async def take_control(
     return cluster
 
 
-async def _prepare_scopes(cluster: ControlledCluster, spec: ClusterSpec) -> None:
-    """Give all tests the cluster's `allow`, and keep an earlier run's records from counting for them."""
+async def prepare_for_tests(call: ControlCall, spec: ClusterSpec) -> None:
+    """Give all tests the cluster's `allow`, and note what an earlier run has left."""
     if spec.allow:
-        cluster.scopes.own.allowed = spec.allowed.kinds
+        call.cluster.scopes.own.allowed = spec.allowed.kinds
     if not spec.memory:
-        from klamm.control.tracking.log_ends import current_ends
+        from klamm.control.rollback.earlier_data import note_earlier_data
 
-        cluster.scopes.own.starts = await current_ends(cluster.new_call(0))
+        await note_earlier_data(call)
 
 
 async def _run_control(cluster: ControlledCluster, name: str, arguments: Mapping[str, Any]) -> Any:

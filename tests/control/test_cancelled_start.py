@@ -7,6 +7,7 @@ import pytest
 
 from klamm.control.call import ControlledCluster
 from klamm.control.disruptions.nodes import NodeStarts
+from klamm.runtime.clock import StoppedClock
 
 
 class LateNode:
@@ -32,7 +33,7 @@ class LateNode:
 def test_cancelled_starts_kill_all_their_nodes():
     async def scenario():
         nodes = [LateNode(1), LateNode(2)]
-        cluster, starts = ControlledCluster(nodes, clock=None), NodeStarts()
+        cluster, starts = ControlledCluster(nodes, StoppedClock()), NodeStarts()
         for node in nodes:
             starts.begin(cluster, node)
             await node.launched.wait()

@@ -67,7 +67,7 @@ def test_flags_override_the_file(tmp_path):
         ('{"port": 65536}', "--port: 65536 is not valid"),
         ('{"console_remote": true}', "requires --console or --http"),
         ('{"http_origins": ["http://a"], "control": true}', "--http-origin requires --http or another"),
-        ('{"allow": ["filter"]}', "'filter' is not a kind of finding that can be allowed here"),
+        ('{"allow": ["order"]}', "'order' is not a kind of finding that can be allowed here"),
         ('{"http_hosts": ["a"]}', "--http-host requires --http or another"),
         ('{"http_hosts": "a", "http": true}', "http_hosts must be a list of strings"),
         ('{"http_origins": ["a:3000"], "http": true}', "--http-origin: 'a:3000' is not valid"),

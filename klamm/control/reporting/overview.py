@@ -13,7 +13,7 @@ from klamm.client.reading import Reader
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
 from klamm.control.requests.collecting import Collector
-from klamm.control.rollback.baseline import Baseline
+from klamm.control.rollback.earlier_data import EarlierData
 from klamm.control.topic_data.positions import group_offsets
 from klamm.control.topic_data.topics import CreatedTopics, automatic_topics
 from klamm.control.tracking.ledger import Ledger
@@ -167,7 +167,7 @@ async def take_overview(call: ControlCall) -> Overview:
     overview.stopped = [node_id for node_id, node in cluster.nodes.items() if not node.is_ready]
     overview.disturbed = disturbed_nodes(cluster)
     overview.disturbed_ms = {node_id: each.lifetime.began_ms for node_id, each in cluster.disturbed.items()}
-    overview.earlier_topics = cluster.singleton(Baseline).earlier_topics
+    overview.earlier_topics = {topic.name for topic in cluster.singleton(EarlierData).topics.values()}
     overview.has_broker, overview.has_quorum = bool(cluster.available_brokers), cluster.has_quorum()
     if cluster.fault_rules:
         from klamm.faults.rules import HOLD

@@ -36,20 +36,12 @@ class Baseline:
     """Holds the metadata image from startup, without its brokers and topics."""
 
     image = EMPTY
-    earlier_topics: Collection[str] = ()
-    """The topics that a data directory had at startup."""
 
 
 async def remember_metadata(call: ControlCall) -> None:
     call.cluster.singleton(Baseline).image = max(
         await call.run_on_brokers(_without_topics), key=lambda image: image.offset
     )
-    for names in await call.run_on_brokers(_topic_names):
-        call.cluster.singleton(Baseline).earlier_topics = names
-
-
-def _topic_names(context: NodeContext) -> list[str]:
-    return list(context.broker.metadata.image.topics.by_name)
 
 
 def _without_topics(context: NodeContext) -> MetadataImage:

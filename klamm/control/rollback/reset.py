@@ -25,6 +25,7 @@ from klamm.control.rollback import sequences
 from klamm.control.rollback.baseline import Baseline, restore_metadata
 from klamm.control.rollback.commit_fence import fence_commits
 from klamm.control.rollback.deletion_report import report_deletion
+from klamm.control.rollback.earlier_data import protect_earlier_data
 from klamm.control.rollback.former_topics import definitions_in, note_deletion, undeclared
 from klamm.control.rollback.hold import hold_requests, released_at_exit
 from klamm.control.rollback.node_memory import clear_node_memory
@@ -48,6 +49,7 @@ _HOW_TO_GO_ON: Final = "The data is deleted, but that member may read new record
 
 
 async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None, keep_topics: bool) -> results.Deletion:
+    await protect_earlier_data(call, keeps_topics=keep_topics)
     hint_at_shared_failures(call, "reset")
     await end_outage_for_reset(call)
     await recover(call)

@@ -27,14 +27,7 @@ Version: TypeAlias = tuple[str, int]
 
 async def register_new(call: ControlCall, seed: Seed, new_versions: list[Version]) -> None:
     """Register the seed's schemas, and add those that were missing to `new_versions`, even if a later one fails."""
-    subjects = [
-        name
-        for subject, schema in seed.schemas
-        for name in (
-            [subject] if isinstance(schema, dict) else [*(each.subject for each in schema.files[:-1]), subject]
-        )
-    ]
-    stored = partial(call.retry, partial(call.run_on_any_broker, _versions, dict.fromkeys(subjects)))
+    stored = partial(call.retry, partial(call.run_on_any_broker, _versions, dict.fromkeys(seed.subjects)))
     before = await stored()
     try:
         await seeding.create_seed(Seed(schemas=seed.schemas), call)
