@@ -42,6 +42,7 @@ _PROJECT_FILES: Final = {"node": ("package.json", "npm init -y"), "go": ("go.mod
 
 
 def install_java(archive: Path | None) -> None:
+    print("Compiling the Java packages. The first time, Maven downloads Spring and Quarkus, which can take minutes.")
     _show_and_run("mvn", "--batch-mode", "--quiet", "--file", str(ROOT / "clients/jvm"), "-Dmaven.test.skip", "install")
     others = "klamm-spring, klamm-quarkus and klamm-quarkus-deployment"
     print(f"Installed dev.klamm:klamm:{__version__}, {others} in your local Maven repository.")

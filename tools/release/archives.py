@@ -65,8 +65,13 @@ def build_here(folder: Path) -> Path:
         return archive
     with tempfile.TemporaryDirectory() as temporary:
         work = Path(temporary).resolve()
+        print("1 of 4: getting Python", flush=True)
         python = _own_python(work)
-        root = _assemble(name, _own_wheel(python, work), python, work)
+        print("2 of 4: building klamm's wheel", flush=True)
+        wheel = _own_wheel(python, work)
+        print("3 of 4: installing the dependencies, and compiling the bytecode", flush=True)
+        root = _assemble(name, wheel, python, work)
+        print("4 of 4: compressing the archive", flush=True)
         if TARGETS[name][0].system == GLIBC and shutil.which("strip"):
             _strip("strip", root)
         _zip(root, folder, level=3)  # level 9 saves a tenth of the size, and takes ten times as long
