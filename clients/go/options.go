@@ -312,13 +312,13 @@ type RequestQuery struct {
 }
 
 // Completeness says what [Cluster.RequestsWith] does if requests that may have matched are no longer kept.
-// The zero value prints a warning.
+// With the zero value, it returns an error if they may be from the current test.
 type Completeness int
 
 const (
 	// Required makes an incomplete list an error.
 	Required Completeness = iota + 1
-	// NotRequired accepts an incomplete list without a warning.
+	// NotRequired accepts an incomplete list.
 	NotRequired
 )
 

@@ -8,7 +8,7 @@ import (
 // A ControlError is a control that klamm has refused, or that has timed out.
 type ControlError struct {
 	// Status is 400 for a wrong argument, 404 for an unknown name, 408 after the timeout,
-	// and 409 if the cluster cannot do it.
+	// 409 if the cluster cannot do it, and 417 for a failed check or a finding.
 	Status  int
 	Message string `json:"error"`
 	// Saw is the state that the control saw last.
@@ -149,7 +149,7 @@ type ReportLine struct {
 	API string
 }
 
-// A FaultID identifies a rule of a cluster.
+// A FaultID identifies a rule of a cluster. Each cluster counts from 1, so pass it only to the one that returned it.
 type FaultID int
 
 // A RuleState says how often a rule has applied. Saw has requests that it did not match.
@@ -176,6 +176,7 @@ type Aged struct {
 }
 
 // A SnapshotID identifies a state that a cluster can return to.
+// Each cluster counts from 1, so pass it only to the one that returned it.
 type SnapshotID int
 
 // Produced has the written records, in the order given. TransactionalID is empty if there was no transaction.

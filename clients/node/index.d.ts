@@ -177,8 +177,8 @@ export interface Cluster extends AsyncDisposable {
   settlements(group: string, options?: { topic?: string } & Timeout): Promise<Settlements>;
   /**
    * Lists what clients have sent since the last reset, and what they got back, oldest first. Names can be patterns.
-   * `dropped` counts older requests that may have matched, but are no longer kept. If there are any, this prints a
-   * warning. With `complete: true` it rejects instead, and with `complete: false` it is silent.
+   * `dropped` counts older requests that may have matched, but are no longer kept. This rejects if they may be
+   * from the current test. With `complete: true` it rejects if there are any, and with `complete: false` it never does.
    */
   requests(
     api?: string | readonly string[],

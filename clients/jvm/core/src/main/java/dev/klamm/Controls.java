@@ -22,7 +22,10 @@ import java.util.function.Consumer;
 import java.util.function.Predicate;
 import java.util.function.Supplier;
 
-/** The controls of a cluster. Each returns when its effect holds on all running nodes, or throws ControlException. */
+/**
+ * The controls of a cluster. Each returns when its effect holds on all running nodes, or throws ControlException.
+ * An interruption, as from JUnit's {@code @Timeout}, ends a wait.
+ */
 public abstract class Controls {
     /** What has happened in a group. */
     public record Event(Instant time, String group, String kind, String text, String memberId, String clientId) {
@@ -598,7 +601,7 @@ public abstract class Controls {
         return Json.number(call("compact", "topic", topic), "removed_records");
     }
 
-    /** Remembers the state of the cluster. Returns the id for {@link #restore}. */
+    /** Remembers the state of the cluster. Returns the id for {@link #restore}, which only this cluster knows. */
     public int snapshot() {
         return (int) Json.number(call("snapshot"), "id");
     }

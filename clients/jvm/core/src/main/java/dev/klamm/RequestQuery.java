@@ -47,7 +47,7 @@ public final class RequestQuery {
 
     /**
      * Says what happens if requests that may have matched are no longer kept. True throws a {@link ControlException},
-     * and false accepts the shorter list. The default is a warning.
+     * and false accepts the shorter list. The default is to throw if they may be from the current test.
      */
     public RequestQuery complete(boolean isRequired) {
         return with("complete", isRequired);
