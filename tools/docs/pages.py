@@ -9,7 +9,7 @@ from compat.bench import page as benchmarks
 from compat.kit import pages as compatibility
 from compat.storage.damage import page as recovery
 from klamm.server.config import page as settings
-from tools.docs import aio_stub, cluster_options, commands, controls, findings, python_api
+from tools.docs import aio_stub, cluster_options, commands, controls, explore_faults, findings, python_api
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 REFERENCE: Final = ROOT / "docs" / "reference"
@@ -24,6 +24,7 @@ def generated() -> dict[Path, str]:
         REFERENCE / "cluster-options.md": cluster_options.page(),
         REFERENCE / "controls.md": controls.page(),
         REFERENCE / "findings.md": findings.page(),
+        REFERENCE / "exploring-faults.md": explore_faults.page(),
         aio_stub.STUB: aio_stub.stub(),
         REFERENCE / "settings.md": settings.page(),
         recovery.PAGE: recovery.page(),
