@@ -116,13 +116,13 @@ docs: $(STAMP) ## build the manual as build/docs/site/index.html; fails on a bro
 wheel: $(STAMP) ## build the wheel, install it with the lowest versions of its dependencies, and use them all
 	$(BIN)/python -m pytest tools/release -p no:cacheprovider
 
-wheels: $(STAMP) ## the sdist and the pure wheel in dist/, and each native wheel that can be loaded here; see docs/reference/platforms.md
+wheels: $(STAMP) ## the sdist and the pure wheel in dist/, and each native wheel that can be loaded here; see tools/release/README.md
 	$(BIN)/python -m tools.release.wheels
 
 archive: ## this machine's archive with Python in dist/; needs only Python
 	$(PYTHON) -m tools.release.archives --here
 
-archives: $(STAMP) ## the release archives in dist/, for five platforms; see docs/reference/platforms.md
+archives: $(STAMP) ## the release archives in dist/, for five platforms; see tools/release/README.md
 	$(BIN)/python -m tools.release.archives
 
 image: ## build the container image klamm:8.3.0 and try it; needs Docker or podman
@@ -133,7 +133,7 @@ compat: $(STAMP) ## tests with real clients and real Kafka; needs Java 17, Maven
 	$(BIN)/python -m tests --in compat/features/console # Chromium fails if networks change
 	$(BIN)/python -m compat.clients.kafka_python.integration --target klamm
 
-soak: $(SOAK) ## all that is too long for CI, or depends on chance or on the machine; CONTRIBUTING.md lists the parts
+soak: $(SOAK) ## all that is too long for CI, or depends on chance or on the machine; .ci/README.md lists the parts
 
 soak-tests: $(STAMP)
 	$(BIN)/python -m pytest --soak -m soak

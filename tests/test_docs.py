@@ -18,8 +18,11 @@ from klamm.kproto import errors
 from tools.docs.pages import generated
 
 ROOT = Path(__file__).parents[1]
-PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("compat/**/*.md")])
+BESIDE_THE_CODE = "klamm/**", "compat/**", "clients", "clients/*", "tools/*", "tests/sim", "container", ".ci"
+READMES = [page for folder in BESIDE_THE_CODE for page in ROOT.glob(f"{folder}/*.md")]
+PAGES = sorted([*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *READMES])
 MANUAL = [page for page in PAGES if page.is_relative_to(ROOT / "docs")]
+PAGE_NAME = r"(?:docs|klamm|compat)/[\w/-]+\.md"
 pages = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
 
@@ -112,7 +115,7 @@ def test_every_page_is_in_the_navigation():
 
 
 def test_the_pages_that_the_source_names_exist():
-    named = {name for path in ROOT.glob("klamm/**/*.py") for name in re.findall(r"docs/[\w/-]+\.md", text(path))}
+    named = {name for path in ROOT.glob("klamm/**/*.py") for name in re.findall(PAGE_NAME, text(path))}
     assert named and [name for name in named if not (ROOT / name).exists()] == []
 
 

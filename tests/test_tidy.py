@@ -253,7 +253,7 @@ def test_the_rooms_are_seen_at_the_top() -> None:
 
 
 def test_a_broker_starts_without_what_it_may_never_need() -> None:
-    """What is slow to import comes when it is first used (figures: docs/internals/decisions)."""
+    """What is slow to import comes when it is first used."""
     code = "import sys, klamm.server.node; print(*sys.modules)"
     imported = subprocess.check_output([sys.executable, "-c", code], cwd=ROOT, text=True).split()
     assert "klamm.server.node" in imported

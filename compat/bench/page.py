@@ -62,7 +62,7 @@ _INTRODUCTION: Final = """\
 The chart and the first table compare {klamm} with Apache Kafka {kafka}.
 They were measured on {date}, on {idle} {machine[system]}
 machine with {machine[cores]} cores and Python {machine[python]}. On another machine, a ratio can be much higher or
-lower. [When to switch to Kafka](decisions/0007-how-far-one-node-goes.md#when-to-switch-to-kafka) helps you decide
+lower. [When to switch to Kafka](../reference/capacity.md) helps you decide
 whether klamm is fast enough for your load."""
 _LEGEND: Final = """\
 Differences below 25 % are not significant, and count as "about the same". "Uncertain" means that the measurements were

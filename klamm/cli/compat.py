@@ -1,7 +1,7 @@
 """`klamm compat`: runs the compatibility kit, which is not part of the server.
 
 The kit is the package `compat`. It lies next to `klamm` in a checkout, and in `klamm/kit` in a wheel. Only this process
-adds it to the import path (docs/internals/decisions/0006).
+adds it to the import path (compat/kit/README.md).
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Once a second, the node looks for logs that have grown. It compacts the coordinators' topics early, writes a snapshot
 of the metadata, and gives logs a resume point for crash recovery. A log is quiet if it has hardly grown since the last
-check. Busy logs have higher thresholds, so that this work does not slow their writes. docs/internals/startup.md has
+check. Busy logs have higher thresholds, so that this work does not slow their writes. klamm/server/README.md has
 an overview.
 """
 

@@ -32,7 +32,7 @@ _ELSEWHERE: Final = {
     "steps:": "The guide explains the [steps](../guides/handover.md#run-it).",
     "The first line of the standard input": "The guide has the [input and output](../guides/other-languages.md).",
     "With --shared, each line": "`--shared` has [its own requests](packages.md#many-clusters-in-one-process).",
-    "Damaged bytes and the segments": "The reference lists [every repair](log-tools.md#klamm-log-repair).",
+    "Damaged bytes and the segments": "The reference lists [the usual repairs](log-tools.md#klamm-log-repair).",
     "Give clients the proxy's": "See [the proxy's guide](../guides/proxy.md) and [Fault rules](fault-rules.md).",
     "exit status: 0 done, 1 refused or incomplete, 2 invalid arguments or no broker responds": "",
     "See 'klamm ": "",

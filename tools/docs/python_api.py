@@ -72,7 +72,7 @@ def page() -> str:
         _EXCEPTIONS,
         *(_entry(name, "inherited_members: false") for name in (*errors, *_KAFKA_ERRORS)),
         "## Raw requests",
-        "The message classes are in `klamm.kproto.messages`; see [Wire protocol](../internals/protocol.md).",
+        "The message classes are in `klamm.kproto.messages`; see [Wire protocol](protocol.md).",
         *map(_entry, _PROTOCOL),
     ]
     return document("Python API", "`klamm.testing.__all__`", blocks)

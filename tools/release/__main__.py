@@ -1,4 +1,4 @@
-"""Prints the platform table of docs/reference/platforms.md, and fails if a cell is below its level.
+"""Prints the platform table of tools/release/README.md, and fails if a cell is below its level.
 
 python -m tools.release
 """

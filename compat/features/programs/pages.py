@@ -62,5 +62,5 @@ def run_isolated(script: str, folder: Path) -> None:
 
 
 def pages_of(root: Path) -> list[Path]:
-    manual = sorted(path for path in (root / "docs").rglob("*.md") if path.parent.name != "decisions")
+    manual = sorted((root / "docs").rglob("*.md"))
     return [root / "README.md", *(path for path in manual if path.name not in WITH_OWN_TESTS)]

@@ -1,4 +1,4 @@
-"""`python -m compat.features.registry.limits` tries values at and beyond the limits in docs/reference/values.md. Linux
+"""`python -m compat.features.registry.limits` tries values at and beyond the limits in klamm/schemas/README.md. Linux
 only.
 
 Each case gets a new broker with at most 1 GiB of data. Meanwhile a Kafka client sends ApiVersions every 2 ms.

@@ -18,7 +18,7 @@ _HEAD = """\
 
 After a clean shutdown, which leaves the file `.kafka_cleanshutdown`, klamm uses the log files as they are. Otherwise it
 recovers each log by rereading it from the segment that contains the recovery point. In a large segment, it begins at
-the [resume point](startup.md#resume-points).
+the *resume point*, an offset below which everything is synced.
 
 Recovery checks that every batch is complete, has a valid CRC, and has higher offsets than the previous batch. The log
 is truncated before the first batch that fails, and later segments are removed. Recovery also rebuilds the indexes,

@@ -5,7 +5,7 @@ properties file, the environment and the command line. The caller passes in the 
 
 An invalid value is an error in any layer. An unknown name is an error in the file and on the command line. In the
 environment it is only a warning, because other programs use the environment too
-(docs/internals/decisions/0002-unknown-settings.md).
+(klamm/server/README.md).
 """
 
 from __future__ import annotations

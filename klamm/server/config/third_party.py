@@ -1,7 +1,7 @@
 """Setting names that Kafka does not define but that are common in real configurations.
 
 They are accepted with a warning. The parameters of config providers (`config.providers.*`) cause no warning, because
-`klamm start` uses them. All other unknown names are rejected (docs/internals/decisions/0002-unknown-settings.md).
+`klamm start` uses them. All other unknown names are rejected (klamm/server/README.md).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Limits the memory that large requests use on a node (docs/internals/decisions/0003-memory-for-requests.md).
+"""Limits the memory that large requests use on a node (klamm/server/README.md says why).
 
 Incomplete requests may grow until the limit is reached. Their connections are then paused and queued. To guarantee
 progress, one connection at a time is "favoured": it may exceed the limit to complete its request, using an extra memory

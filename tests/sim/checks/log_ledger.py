@@ -121,7 +121,7 @@ class Ledger:
         end, start = log.log_end_offset, log.log_start_offset
         if not is_ordered and start < end < self.flushed_end <= self.start_max:
             # Retention was undone for older segments only. The offsets of deleted records are reused then, a limit that
-            # docs/internals/storage.md names.
+            # klamm/log/README.md names.
             self.flushed_end = self.start_max = end
             self.entries = [entry for entry in self.entries if entry.next_offset <= end]
             self._deleted = [entry for entry in self._deleted if entry.next_offset <= end]

@@ -209,7 +209,7 @@ class World:
 
     def _has_lost_pages(self) -> bool:
         """After a failed sync, the page cache has data that is not on the disk, also for a new process. Only a restart
-        of the machine shows what is there (docs/internals/storage.md).
+        of the machine shows what is there (docs/reference/storage.md).
         """
         return any(fault.operation == "fsync" and fault.met for fault in self._faults)
 
