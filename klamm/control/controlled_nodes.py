@@ -103,8 +103,10 @@ class Disturbance:
     `repeated` is what `ControlledNodes.repeated` had at the beginning, and so shows what the node has missed since.
     """
 
-    def __init__(self, state: NodeState, repeated: Mapping[Hashable, object], lifetime: Lifetime) -> None:
-        self.state, self.repeated, self.lifetime = state, repeated, lifetime
+    def __init__(
+        self, state: NodeState, repeated: Mapping[Hashable, object], lifetime: Lifetime, *, failover: bool = True
+    ) -> None:
+        self.state, self.repeated, self.lifetime, self.failover = state, repeated, lifetime, failover
         self.is_released = False
         """Whether the node runs and connects again."""
         self.return_task: asyncio.Task[None] | None = None

@@ -448,7 +448,9 @@ class Controls(ABC, Generic[FaultHandle]):
             ```
         """
 
-    @control("expecting.steps", "topic", listing="after", awaits=lambda _: True, is_explained=True)
+    @control(
+        "expecting.steps", "topic", listing="after", awaits=lambda _: True, is_explained=True, flags=("only_waits",)
+    )
     def expect(
         self,
         topic: str,

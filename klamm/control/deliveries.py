@@ -87,6 +87,9 @@ class Reads(NamedTuple):
         rows = [each if each.group == group_id else each._replace(group=None) for each in self.deliveries]
         return self._replace(deliveries=rows).of_group(group_id)
 
+    def since(self, time_s: float) -> Reads:
+        return self._replace(deliveries=[each for each in self.deliveries if each.time_s >= time_s])
+
     def of_current_topics(self, topic_ids: Mapping[str, bytes]) -> Reads:
         """Empty the rows of deleted topics, because a new topic of that name begins at offset 0 again.
 

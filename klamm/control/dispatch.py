@@ -142,7 +142,9 @@ async def _perform(
             from klamm.control.topic_data.absence import recheck_before
 
             await recheck_before(call, control)
-        if control.effect is Effect.SNAPSHOT:
+        # A test may begin during a wider scope's failure, and can then no longer ask where the logs end.
+        is_wider = call.scope.kind != "test" and call.scope is not cluster.scopes.own
+        if control.effect is Effect.SNAPSHOT or (is_wider and control.effect in (Effect.START_NODES, Effect.OUTAGE)):
             from klamm.control.tracking.log_ends import current_ends
 
             ends = await current_ends(call)

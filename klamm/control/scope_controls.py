@@ -33,11 +33,14 @@ async def begin_scope(
     call: ControlCall, *, kind: ScopeKind, from_startup: bool, owns_startup_rules: bool = True
 ) -> results.ScopeId:
     cluster, clock = call.cluster, call.cluster.clock
+    running = cluster.scopes.tests
     scope = cluster.scopes.begin(kind, call.scope.heir, 0 if from_startup else clock.time_ms())
     scope.allowed = call.allowed
-    if not from_startup:
+    if kind == "run" and running:  # it has the calls that may belong to any of these tests
+        scope.starts, scope.reads_since_s = running[0].starts, running[0].reads_since_s
+    elif not from_startup:
         scope.starts = await current_ends(call)
-    for each in cluster.scopes.open.values() if kind == "test" else ():
+    for each in cluster.scopes.open.values() if kind == "test" and not running else ():
         if each.kind == "run":  # what was expected outside a test must not fail this one
             take_checks(each, lambda check: check.is_exact)
     if from_startup and owns_startup_rules and _has_rules(call):
@@ -51,6 +54,13 @@ async def begin_scope(
         clock.call_later(1, partial(pause.resolve, None))
         await pause
     return {"scope": scope.id}
+
+
+async def end_setup(call: ControlCall) -> None:
+    """Keep the records of a shared fixture's setup from counting for the test that has caused that setup."""
+    grown = {log: end for log, end in (await current_ends(call)).items() if end > call.scope.starts.get(log, 0)}
+    for test in call.cluster.scopes.tests:
+        test.starts = {**test.starts, **grown}
 
 
 async def allow_in_scope(call: ControlCall) -> results.ScopeId:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError
+from klamm.system.real_time import monotonic
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -73,6 +74,10 @@ class Scope:
         self.allowed: frozenset[Kind] = parent.allowed if parent else frozenset()
         self.starts: Mapping[Log, int] = parent.starts if parent else {}
         """Where each log ended when the scope began, or in the snapshot that has been restored since."""
+        self.reads_since_s = 0.0
+        """When the last test before it ended. What clients were sent earlier is no evidence."""
+        self.foreign_topics: set[str] = set()
+        """The topics to which other tests have produced while this one was running."""
         self.checks: dict[object, AbsenceCheck] = {}
         self.share_groups: dict[str, set[TopicPartition]] = {}
         """The partitions in which it has waited for each share group. Its end looks for dropped records there."""
@@ -95,7 +100,7 @@ class Scope:
     def clear(self) -> None:
         """Forget all that refers to records."""
         self.starts = {}
-        for facts in self.checks, self.share_groups, self.inputs:
+        for facts in self.checks, self.share_groups, self.inputs, self.foreign_topics:
             facts.clear()
 
     def is_within(self, other: Scope) -> bool:
@@ -104,6 +109,11 @@ class Scope:
     def is_related(self, other: Scope) -> bool:
         """Return False for two separate tests. Any other scope may act for a test, or the test for it."""
         return self.kind != "test" or other.kind != "test" or self.is_within(other) or other.is_within(self)
+
+
+def outlasts_reset(owner: Scope, resetting: Scope) -> bool:
+    """Return whether a scope's failures are meant for further tests than the one that resets."""
+    return resetting.kind != "run" and owner.is_open and not owner.is_within(resetting)
 
 
 class Lifetime(NamedTuple):
@@ -121,6 +131,8 @@ class Scopes:
         self.open = {0: self.own}
         self.test_ended_ms = 0
         """When a test has last ended."""
+        self._test_ended_s = 0.0
+        """The same time on the clock of the table of deliveries."""
         self._ended: dict[int, Scope] = {}
         self._last_id = 0
 
@@ -137,6 +149,7 @@ class Scopes:
             raise ControlError(CONFLICT, f"{_OPEN_MAX} scopes are open already: call end_scope after each test")
         self._last_id += 1
         scope = self.open[self._last_id] = Scope(self._last_id, kind, parent, began_ms)
+        scope.reads_since_s = self._test_ended_s
         return scope
 
     def end(self, scope: Scope, now_ms: int) -> None:
@@ -145,9 +158,14 @@ class Scopes:
         scope.is_open, self._ended[scope.id] = False, scope
         scope.clear()
         if scope.kind == "test":
-            self.test_ended_ms = now_ms
+            self.test_ended_ms, self._test_ended_s = now_ms, monotonic()
         if len(self._ended) > _ENDED_MAX:
             del self._ended[next(iter(self._ended))]
+
+    @property
+    def tests(self) -> list[Scope]:
+        """The running tests, oldest first."""
+        return [each for each in self.open.values() if each.kind == "test"]
 
     def related_to(self, scope: Scope) -> list[Scope]:
         return [each for each in self.open.values() if each.is_related(scope)]

@@ -11,7 +11,7 @@ from klamm.client import acls, configs, groups, quotas, topics, users
 from klamm.client.operation import FindCoordinators, Operation, Send, check
 from klamm.control.call import ControlCall
 from klamm.control.disruptions.nodes import end_outage_for_reset
-from klamm.control.disruptions.recovery import hint_at_shared_failures
+from klamm.control.disruptions.recovery import keep_wider_failures
 from klamm.control.errors import NotYet
 from klamm.control.rollback.baseline import restore_features
 from klamm.control.rollback.commit_fence import fence_commits
@@ -105,7 +105,7 @@ async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None, keep_to
     aborted: set[str] = set()
     expelled: dict[str, list[str]] = {}
     await protect_earlier_data(call, keeps_topics=keep_topics)
-    hint_at_shared_failures(call, "reset")
+    keep_wider_failures(call, "reset")
     await end_outage_for_reset(call)
     async with released_at_exit(call), fenced_transactions(call) as transactions:
         await hold_requests(call, None)

@@ -88,8 +88,6 @@ class Content:
     group_id = transactional_id = ""
     member_ids: Sequence[str] = ()
     is_joining = is_leaving = False
-    commits_as_member = False
-    """Whether an OffsetCommit request comes from a group's member, and not from a consumer that uses `assign`."""
     acknowledges = False
     """Whether a share consumer's request has an acknowledgement."""
     leave_reasons: Sequence[str] = ()
@@ -179,7 +177,6 @@ class Reader:
 
     def _commit(self, content: Content, request: Any, response: Any) -> Iterator[None]:
         content.offsets = offsets = []
-        content.commits_as_member = getattr(request, "generation_id_or_member_epoch", -1) >= 0
         results = {} if response is None else dict(self._rows(response.topics))
         for partition, row in self._rows(request.topics):
             error_code = results[partition].error_code if partition in results else 0

@@ -37,12 +37,11 @@ class _Scope(dict["Cluster", int]):
 
         options = {"kind": self.kind, "from_startup": from_startup, "owns_startup_rules": owns_startup_rules}
         with contextlib.suppress(testing.ClusterError):  # it has stopped, or belongs to another process
-            self[cluster] = send_unlisted(cluster, begin_scope, scope=None, allow=self.allowed, **options).result[
-                "scope"
-            ]
+            begun = send_unlisted(cluster, begin_scope, scope=None, allow=self.allowed, **options)
+            self[cluster] = begun.result["scope"]
 
     def run(self, cluster: Cluster, step: Implementation, **arguments: Any) -> list[Finding]:
-        """Run a step of the scope's end in a cluster, and return its findings."""
+        """Run a step of the scope in a cluster, and return its findings."""
         from klamm.findings import Finding, Kind
         from klamm.testing.calls import send_unlisted
 
@@ -260,6 +259,10 @@ class PytestWatcher(testing.Watcher):
         yield
         self._fixture = outer
         self._entered.pop()
+        for cluster in list(scope):
+            from klamm.control.scope_controls import end_setup
+
+            self._keep(scope.run(cluster, end_setup))
         fixturedef.addfinalizer(lambda: self._enter(scope))  # this runs before the fixture's own teardown
 
     def pytest_fixture_post_finalizer(self, fixturedef: Any) -> None:

@@ -453,6 +453,7 @@ def test_a_pipe_lifts_the_retention_of_its_own_topic_for_a_later_old_record(clus
             cluster.create_topic("piped")
         for days in 0, 30, 40:
             yield json.dumps({"value": "x", "timestamp": ago(days)}).encode() + b"\n"
+            cluster.wait(topic="piped", timeout=60)  # lines that arrive together would be judged together
 
     def deny(*_):
         raise KafkaError(errors.TOPIC_AUTHORIZATION_FAILED, "denied")

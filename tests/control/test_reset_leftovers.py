@@ -225,6 +225,7 @@ def test_a_control_without_a_timeout_gets_its_declared_one(may_start, monkeypatc
 
 SUITE = """
 import pytest
+from confluent_kafka.admin import AdminClient
 
 @pytest.fixture(scope="class")
 def frozen(klamm_session_cluster):
@@ -239,6 +240,26 @@ def tidy(klamm_session_cluster):
     klamm_session_cluster.node(1, "pause")
     yield
     klamm_session_cluster.reset()
+
+@pytest.fixture(scope="class")
+def counting(klamm_session_cluster):
+    with klamm_session_cluster.fault("count", api="Metadata") as rule:
+        yield rule
+
+@pytest.fixture(scope="class")
+def prices(klamm_session_cluster):
+    klamm_session_cluster.produce("prices", "reference")
+
+class TestRule:
+    def test_it(self, counting, klamm_session_cluster):
+        klamm_session_cluster.reset()
+        AdminClient(klamm_session_cluster.client_config).list_topics(timeout=30)
+        assert counting.hits
+
+class TestSetup:
+    def test_it(self, prices, klamm_session_cluster):
+        klamm_session_cluster.produce("prices", "new")
+        klamm_session_cluster.expect("prices", [{"value": "new"}])
 
 @pytest.fixture(scope="session")
 def empty(klamm_session_cluster):
@@ -267,11 +288,11 @@ def test_own_failure(klamm_session_cluster):
 """
 
 
-def test_the_failure_of_a_shared_fixture_outlasts_a_reset(tmp_path):
+def test_a_shared_fixtures_failures_outlast_a_reset_and_its_records_count_for_no_test(tmp_path):
     (tmp_path / "test_suite.py").write_text(SUITE)
     command = [sys.executable, "-m", "pytest", "-W", "error::klamm.testing.KlammWarning"]
     output = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False).stdout
-    assert "= 4 passed in " in output, output
+    assert "= 6 passed in " in output, output
 
 
 # -- memory --

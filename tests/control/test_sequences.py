@@ -97,20 +97,15 @@ def test_a_control_that_times_out_half_way_still_carries_them_over(cluster, worl
     world.create_topic()
     arguments = cluster.snapshot() if control == "restore" else {}
     send(world, 0, 1)
-    usual, timeouts, usual_timeout = pkgutil.resolve_name(f"klamm.control.rollback.{step}"), [], asyncio.timeout
+    usual = pkgutil.resolve_name(f"klamm.control.rollback.{step}")
 
-    def noted_timeout(delay):
-        timeouts.append(usual_timeout(delay))
-        return timeouts[-1]
-
-    async def after_the_timeout(*given):
-        timeouts[0].reschedule(0)
-        while not timeouts[0].expired():
+    async def after_the_timeout(call, *given):
+        call.hard_limit.reschedule(0)
+        while not call.hard_limit.expired():
             await asyncio.sleep(0)
-        await usual(*given)
+        await usual(call, *given)
 
     with monkeypatch.context() as patch, pytest.raises(ControlError, match="it has replaced the state"):
-        patch.setattr(asyncio, "timeout", noted_timeout)
         patch.setattr(f"klamm.control.rollback.{step}", after_the_timeout)
         cluster.control(control, **arguments)
     world.reconnect()

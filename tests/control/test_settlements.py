@@ -1,4 +1,4 @@
-"""The `settlements` control, and the hint of a wait for lag when a share group's record was dropped."""
+"""The `settlements` control, and the finding of a wait for lag when a share group's record was dropped."""
 
 import warnings
 from contextlib import contextmanager, nullcontext

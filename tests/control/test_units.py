@@ -1,4 +1,4 @@
-"""A bare number that is probably in another unit gets a hint."""
+"""A bare number that is probably in another unit gets a warning."""
 
 import warnings
 from datetime import timedelta

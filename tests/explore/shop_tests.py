@@ -84,6 +84,15 @@ def test_buggy_command(klamm_cluster):
         klamm_cluster.records("invoices", count=3, timeout=60)
 
 
+def test_two_steps(klamm_cluster):
+    klamm_cluster.produce("orders", ORDERS[0])
+    with klamm_cluster.run([sys.executable, "billing.py", "fixed"]):
+        klamm_cluster.expect("invoices", [{}], timeout=60)
+        klamm_cluster.expect("orders-dead", [], timeout=60)
+        klamm_cluster.produce("orders", ORDERS[1])
+        klamm_cluster.expect("invoices", [{}, {}], timeout=60)
+
+
 def test_random_names(klamm_cluster):
     orders, invoices, group = (f"{name}-{uuid.uuid4()}" for name in ("orders", "invoices", "billing"))
     klamm_cluster.produce(orders, values=ORDERS)

@@ -13,3 +13,8 @@ def test_duplicates_and_crashes_do_not_fail_a_test(tmp_path):
     assert "  duplicated kill-after-write:invoices\n" in output
     assert "  crashed refused-write:invoices\n" in output
     assert "not_reached" not in output
+
+
+def test_a_duplicate_does_not_end_a_test_at_its_first_expect(tmp_path):
+    status, output = run_pytest(tmp_path, "-k", "test_two_steps", "--klamm-replay", "kill-after-write:invoices")
+    assert status == 0 and "1 fault: 1 duplicated" in output, output

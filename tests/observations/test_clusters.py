@@ -1,6 +1,5 @@
 """The observations in the report and in the console, on different clusters and with an incomplete request log."""
 
-import pytest
 from confluent_kafka import TopicPartition
 
 from compat.harness.waiting import wait_until
@@ -108,7 +107,6 @@ def test_a_console_without_controls_shows_keys_only_to_readers(tmp_path):
         wait_until(lambda: in_console(console) == [], "it is hidden")
 
 
-@pytest.mark.filterwarnings("ignore:requests. the list is incomplete")
 def test_an_evicted_fetch_is_not_taken_for_a_skipped_record(monkeypatch):
     """The log still has the consumer's OffsetFetch, but not its first fetch."""
     monkeypatch.setattr(request_log, "RING_BYTES", 32_000)
@@ -118,7 +116,7 @@ def test_an_evicted_fetch_is_not_taken_for_a_skipped_record(monkeypatch):
         cluster.seek("billing", "one", to=1)
         with consumer(cluster, "one", fetch_wait_max_ms=1, reconnect_backoff_ms=1) as client:
             (record,) = take(client, 1)
-            wait_until(lambda: cluster.requests("Fetch").dropped, "the first fetch is evicted")
+            wait_until(lambda: cluster.requests("Fetch", complete=False).dropped, "the first fetch is evicted")
             with cluster.fault("lose_request", api="Fetch", times=1):
                 first = cluster.requests("Fetch")[0]["connection"]
                 wait_until(lambda: cluster.requests("Fetch")[0]["connection"] != first, "its connection is evicted")

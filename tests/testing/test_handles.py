@@ -1,4 +1,4 @@
-"""A fault rule or snapshot of another cluster gets a hint."""
+"""A fault rule or snapshot of another cluster gets a warning."""
 
 import warnings
 
@@ -8,7 +8,7 @@ from klamm.testing import Cluster
 
 
 @pytest.mark.filterwarnings("always::klamm.testing.KlammWarning")
-def test_only_a_handle_of_another_cluster_gets_a_hint():
+def test_only_a_handle_of_another_cluster_gets_a_warning():
     with Cluster() as one, Cluster() as other, warnings.catch_warnings(record=True) as caught:
         for owner in (other, one):
             snapshot, fault = owner.snapshot(), owner.fault("count", optional=True)

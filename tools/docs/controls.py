@@ -124,8 +124,9 @@ def _control(name: str, declaration: Declaration) -> Iterator[str]:
         rows.append((f"`{each.name}`", _TYPES[each.annotation.removesuffix(" | None")], arguments[each.name] + note))
     if rows:
         yield table(("Argument", "Type", "Description"), rows)
-    yield "Result:"
-    yield "\n".join(_result_lines(declaration))
+    if lines := list(_result_lines(declaration)):  # otherwise the description has it
+        yield "Result:"
+        yield "\n".join(lines)
 
 
 def page() -> str:

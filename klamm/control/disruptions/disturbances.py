@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 from klamm.control.call import metadata_offset
 from klamm.control.controlled_nodes import Disturbance, end_disturbance
 from klamm.control.disruptions.failover import announce_controller, fail_over
-from klamm.control.disruptions.successors import await_successors, hint_at_lost_leaders
+from klamm.control.disruptions.successors import await_successors, find_lost_leaders
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.control.scopes import Lifetime
 from klamm.findings import Kind
@@ -42,14 +42,14 @@ async def disturb(call: ControlCall, node: ControlledNode, state: State, *, fail
     if is_alone and state == "isolated":
         raise ControlError(CONFLICT, f"node {node_id} has no other nodes to lose: use several brokers, or pause")
     lifetime = Lifetime(call.scope, cluster.clock.time_ms())
-    cluster.disturbed[node_id] = disturbance = Disturbance(state, dict(cluster.repeated), lifetime)
+    cluster.disturbed[node_id] = disturbance = Disturbance(state, dict(cluster.repeated), lifetime, failover=failover)
     await call.run_on(node, _pause if state == "paused" else _isolate)
     await cluster.announce_disturbed()
     has_failed_over = False
     if failover and not is_alone:
         has_failed_over = await fail_over(call, node, disturbance)
     if has_failed_over:
-        await hint_at_lost_leaders(call, node_id, led)
+        await find_lost_leaders(call, node_id, led)
     return {"id": node_id, "is_running": True, "state": state, "has_failed_over": has_failed_over}
 
 

@@ -23,7 +23,7 @@ from klamm.control.controlled_nodes import ControlledNode
 from klamm.control.disruptions import broker_rules
 from klamm.control.disruptions.rule_controls import RuleRuns
 from klamm.control.errors import NOT_FOUND, ControlError
-from klamm.control.scopes import Scope
+from klamm.control.scopes import Scope, outlasts_reset
 from klamm.control.tracking.timeline import Entry
 from klamm.faults import rules
 from klamm.faults.rule_set import Candidate, decide
@@ -136,6 +136,13 @@ class FaultLedger:
         await self.install(cluster)
 
     async def _reset(self, call: ControlCall) -> None:
+        """Return to the startup rules, and those of the fixtures around the test that resets."""
+        kept = [
+            rule
+            for rule in self.active
+            if (use := self.uses.get(rule.id)) and use.scope.kind == "fixture" and outlasts_reset(use.scope, call.scope)
+            if rule.id > len(self.startup_rules)
+        ]
         await self.remove(call.cluster, list(self.active))
         await self.runs.end((), is_reset=True)
         self._removed_ms.clear()
@@ -144,6 +151,7 @@ class FaultLedger:
             self._earlier_failures[rule_id] = self._failure(self.known[rule_id])
             self.runs.forget(self.known[rule_id])
             self.add(rule, rule_id)
+        self.active += kept
         await self.install(call.cluster)
 
     async def install(self, cluster: ControlledCluster) -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from klamm.control.disruptions.certificates import Rotations, end_expiry
-from klamm.control.scopes import Lifetime, Scope
+from klamm.control.scopes import Lifetime, Scope, outlasts_reset
 from klamm.findings import Kind
 from klamm.tuples import NamedTuple
 
@@ -64,7 +64,7 @@ async def release_all(call: ControlCall) -> None:
     await call.cluster.release_disturbed()
 
 
-def hint_at_shared_failures(call: ControlCall, control: str) -> None:
+def keep_wider_failures(call: ControlCall, control: str) -> None:
     """Have the failures of a wider scope caused again after `control`. Only warn of a run's, which may be left over."""
     for name, lifetime, cause, arguments in _failures(call.cluster):
         if not is_relied_on(lifetime, call.scope, call.cluster.scopes.test_ended_ms):
@@ -79,7 +79,7 @@ def hint_at_shared_failures(call: ControlCall, control: str) -> None:
 def is_relied_on(failure: Lifetime, resetting: Scope, test_ended_ms: int) -> bool:
     """Return whether tests seem to need a failure that the scope `resetting` is about to end."""
     owner = failure.scope
-    if resetting.kind == "run" or not owner.is_open or owner.is_within(resetting):
+    if not outlasts_reset(owner, resetting):
         return False
     # A run cannot say which tests its failure is for. It is for the next one, but a later suite may be cleaning up.
     return owner.kind != "run" or test_ended_ms <= failure.began_ms <= resetting.began_ms
@@ -97,7 +97,8 @@ def _failures(cluster: ControlledCluster) -> Iterator[_Failure]:
     for node_id, disturbance in cluster.disturbed.items():
         if action := {"paused": "pause", "isolated": "isolate"}.get(cluster.state_of(cluster.nodes[node_id])):
             name = f"the {'pause' if action == 'pause' else 'isolation'} of node {node_id}"
-            yield _Failure(name, disturbance.lifetime, "node", {"id": node_id, "do": action})
+            arguments = {"id": node_id, "do": action, "failover": disturbance.failover}
+            yield _Failure(name, disturbance.lifetime, "node", arguments)
     if (outage := cluster.singleton(Outage)).nodes_to_start(cluster) and outage.lifetime:
         yield _Failure("the outage", outage.lifetime, "outage", {})
 

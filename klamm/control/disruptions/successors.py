@@ -92,7 +92,7 @@ def _is_hindered(active: Iterable[Rule], follower_id: int, leader_id: int) -> bo
     return False
 
 
-async def hint_at_lost_leaders(call: ControlCall, node_id: int, led: Collection[TopicPartition]) -> None:
+async def find_lost_leaders(call: ControlCall, node_id: int, led: Collection[TopicPartition]) -> None:
     """After a failover, name the partitions in `led` that no other replica has taken over."""
     if not led or not call.cluster.available_brokers:
         return

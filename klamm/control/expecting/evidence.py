@@ -1,4 +1,4 @@
-"""Judges whether the application has dealt with the test's input. Each judge returns what is missing, or ""."""
+"""Judges whether the application has dealt with the test's input."""
 
 from __future__ import annotations
 
@@ -6,10 +6,11 @@ from typing import TYPE_CHECKING
 
 from klamm.client.completeness import partition_names
 from klamm.control.waiting.lag import explanations
+from klamm.findings import Finding, Kind
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from klamm.control.deliveries import Reads
     from klamm.control.waiting.lag import Lag
@@ -32,6 +33,9 @@ class InputFacts(NamedTuple):
       request, and what the application has written to a retry or repartition topic.
     - `retries` has those of these partitions that are in retry topics, unless the test has used their topic itself.
     - `grown` has the partitions that have got records while these facts were collected.
+    - `own` is `produced` without what the test's fixtures have written.
+    - A delivery before `since_s` was for an earlier test.
+    - `sought_groups` has the groups that the test has moved with `seek`.
     """
 
     produced: Mapping[TopicPartition, range]
@@ -40,6 +44,9 @@ class InputFacts(NamedTuple):
     reads: Reads
     retries: Collection[TopicPartition] = ()
     grown: Collection[TopicPartition] = ()
+    own: Mapping[TopicPartition, range] = {}
+    since_s: float = 0.0
+    sought_groups: Collection[str] = ()
 
 
 def undelivered(produced: Mapping[TopicPartition, range], reads: Reads) -> set[TopicPartition]:
@@ -49,7 +56,7 @@ def undelivered(produced: Mapping[TopicPartition, range], reads: Reads) -> set[T
 
 
 def judge_delivery(facts: InputFacts) -> str:
-    """Judge the input for a list with records. These are evidence themselves, so it needs no commits."""
+    """Say what is missing for a list with records, or return "". These are evidence, so it needs no commits."""
     reads = facts.reads
     if not (waiting := undelivered(facts.produced, reads)):
         return ""
@@ -64,7 +71,7 @@ def judge_delivery(facts: InputFacts) -> str:
 
 
 def judge_commits(facts: InputFacts) -> str:
-    """Judge the input for an empty list, which has only the groups' commits as evidence."""
+    """Say what is missing for an empty list, which has only the groups' commits as evidence, or return ""."""
     reads = facts.reads
     if not facts.firsts:
         return "the test has given its application no input"
@@ -76,21 +83,52 @@ def judge_commits(facts: InputFacts) -> str:
     # One group may have passed a record on to another, whose lag had been read before.
     if grown := [key for key in facts.grown if any(key[0] in dict(each.lags.keys()) for each in facts.subscribers)]:
         return f"there is still new input in {partition_names(grown)}"
-    # Spring gives each retry topic a group of its own, which can join long after the first one.
-    if unread := set(facts.retries).difference(*(each.lags for each in facts.subscribers)):
-        return f"no group reads the retries in {partition_names(unread)} yet"
-    for group_id, _, lags in facts.subscribers:
-        if not reads.is_complete or reads.maybe_of_group(group_id).reaching({key: facts.firsts[key] for key in lags}):
+    recent, firsts = reads.since(facts.since_s), facts.firsts
+    for group_id, is_share, lags in facts.subscribers:
+        # A group has no lag behind aborted records either. A share group's stored offset can be out of date.
+        passed = {key: firsts[key] for key, lag in lags.items() if is_share or (lag.offset or 0) > firsts[key]}
+        if passed and (not reads.is_complete or recent.maybe_of_group(group_id).reaching(passed)):
             return ""
     if facts.subscribers:
-        group_id, _, lags = facts.subscribers[0]
-        return (
-            f"group {group_id} has skipped the input in {partition_names(lags)}. To read the existing records, set "
-            "auto.offset.reset to earliest"
-        )
+        return _without_evidence(facts, facts.subscribers[0])
     if reads.is_complete and not reads.reaching(facts.firsts):
         return _nobody_has_read(facts, facts.produced or facts.firsts)
     return f"no group has committed the input in {partition_names(facts.produced or facts.firsts)}"
+
+
+def judge_remains(facts: InputFacts) -> Iterator[Finding]:
+    """Find the input that has not been dealt with, although the groups have committed."""
+    reads = facts.reads
+    # Spring gives each retry topic a group of its own, which can join long after the first one.
+    if unread := set(facts.retries).difference(*(each.lags for each in facts.subscribers)):
+        yield Finding(Kind.UNREAD_INPUT, f"no group reads the retries in {partition_names(unread)} yet")
+    # An application's listeners do not all start at once.
+    if unread := undelivered(facts.own, reads).difference(*(each.lags for each in facts.subscribers)):
+        yield Finding(Kind.UNREAD_INPUT, f"nobody has read the input in {partition_names(unread)}")
+    for group_id, _, lags in facts.subscribers if reads.is_complete else ():
+        skipped = {key for key in lags if key in facts.own}.difference(
+            each.partition
+            for each in reads.maybe_of_group(group_id).deliveries
+            if each.partition in facts.own and each.first <= facts.own[each.partition].start < each.end
+        )
+        if skipped and group_id not in facts.sought_groups:
+            yield Finding(Kind.SKIPPED_INPUT, _has_skipped(group_id, skipped))
+
+
+def _without_evidence(facts: InputFacts, group: Subscriber) -> str:
+    """Explain why a group has no lag, although it has not committed a record that it was sent in this test."""
+    if all((lag.offset or 0) <= facts.firsts[key] for key, lag in group.lags.items()):
+        return f"the input in {partition_names(group.lags)} has no committed record"
+    if facts.reads.maybe_of_group(group.group_id).reaching({key: facts.firsts[key] for key in group.lags}):
+        return f"group {group.group_id} has read the input in {partition_names(group.lags)} before this test"
+    return _has_skipped(group.group_id, group.lags)
+
+
+def _has_skipped(group_id: str, partitions: Collection[TopicPartition]) -> str:
+    return (
+        f"group {group_id} has skipped input in {partition_names(partitions)}. To read the existing records, set "
+        "auto.offset.reset to earliest"
+    )
 
 
 def _nobody_has_read(facts: InputFacts, partitions: Collection[TopicPartition]) -> str:

@@ -31,8 +31,10 @@ def produced_beside(call: ControlCall, topic: str) -> dict[TopicPartition, range
 
 async def input_facts(call: ControlCall, topic: str) -> InputFacts:
     """Return the facts about all topics except the expected one. Raises KafkaError."""
+    scope, ledger = call.scope.heir, call.cluster.singleton(Ledger)
     starts, produced = starts_of(call), produced_beside(call, topic)
-    ends = {key: end for key, end in (await call.run_on_any_broker(log_ends)).items() if key.topic != topic}
+    omitted = {topic, *scope.foreign_topics.difference(name for name, _ in produced)}
+    ends = {key: end for key, end in (await call.run_on_any_broker(log_ends)).items() if key.topic not in omitted}
     firsts = {key.partition: starts.get(key, 0) for key, end in ends.items() if end > starts.get(key, 0)}
     firsts |= {partition: offsets.start for partition, offsets in produced.items()}  # also a shared fixture's
     subscribers = await _subscribers(call, firsts)
@@ -41,10 +43,18 @@ async def input_facts(call: ControlCall, topic: str) -> InputFacts:
         declared = {key.partition: 0 for key, end in ends.items() if end and seed.records.get(key.topic)}
         subscribers, firsts = await _subscribers(call, declared), firsts | declared
     later = await call.run_on_any_broker(log_ends)
-    grown = [key.partition for key, end in later.items() if end > ends.get(key, 0) and key.topic != topic]
-    used = call.cluster.singleton(Ledger).used_topics
-    retries = [(name, index) for name, index in firsts if is_for_retries(name) and name not in used]
-    return InputFacts(produced, firsts, subscribers, await reads_of(call.cluster), retries, grown)
+    grown = [key.partition for key, end in later.items() if end > ends.get(key, 0) and key.topic not in omitted]
+    read_topics = {name for each in subscribers for name, _ in each.lags}
+    retries = [
+        (name, index)
+        for name, index in firsts
+        if is_for_retries(name) and name not in ledger.used_topics and any(each in name for each in read_topics)
+    ]
+    own = {key: offsets for key, offsets in scope.inputs.items() if key in produced}
+    reads = await reads_of(call.cluster)
+    return InputFacts(
+        produced, firsts, subscribers, reads, retries, grown, own, scope.reads_since_s, ledger.sought_groups
+    )
 
 
 async def _subscribers(call: ControlCall, firsts: Mapping[TopicPartition, int]) -> list[Subscriber]:

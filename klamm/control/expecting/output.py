@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from klamm.client.offsets import LATEST, list_offsets
+from klamm.client.completeness import partition_names
+from klamm.client.offsets import EARLIEST, LATEST, list_offsets
 from klamm.client.reading import BULK_STEP, Reader
 from klamm.client.routing import NoSuchPartition, find_topic
-from klamm.control.errors import NotYet
+from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.control.expecting.pairing import Arrival, Pairing, pair
 from klamm.control.record_decoding import as_results, decoded, optional_schemas
 from klamm.control.record_filter import BlindSpots, Matcher
 from klamm.control.scopes import Log
+from klamm.control.tracking.ledger import Ledger
 from klamm.control.tracking.log_ends import starts_of
 from klamm.schemas.lookup import NoSchemaError
 from klamm.tuples import NamedTuple
@@ -51,7 +53,8 @@ class Output:
         """Add the new records. Raises NotYet or KafkaError, and then changes nothing."""
         call, limit = self._call, len(self.expected) + _SURPLUS_MAX
         starts = {log: offset for log, offset in starts_of(call).items() if log.topic == self.topic}
-        position, new = await call.run_on_any_broker(_read, self.topic, starts, self.position, limit)
+        is_trimmed = self.topic in call.cluster.singleton(Ledger).trimmed_topics
+        position, new = await call.run_on_any_broker(_read, self.topic, starts, self.position, limit, is_trimmed)
         is_same_topic = position.topic_id == self.position.topic_id
         raw, records, pairing = (self._raw, self.records, self.pairing) if is_same_topic else ([], [], Pairing([]))
         if new:
@@ -68,7 +71,7 @@ class Output:
 
 
 def _read(
-    context: NodeContext, topic: str, starts: Mapping[Log, int], before: Position, limit: int
+    context: NodeContext, topic: str, starts: Mapping[Log, int], before: Position, limit: int, is_trimmed: bool
 ) -> Work[tuple[Position, list[Record]]]:
     try:
         found = yield from context.run(find_topic(topic))
@@ -80,6 +83,10 @@ def _read(
     ends = {key: end.offset for key, end in (yield from context.run(list_offsets(offsets, LATEST))).items()}
     records: list[Record] = []
     if behind := {key: offset for key, offset in offsets.items() if offset < ends[key]}:
+        firsts = {} if is_trimmed else (yield from context.run(list_offsets(behind, EARLIEST)))
+        if lost := [key for key, first in firsts.items() if first.offset > behind[key]]:
+            reason = f"records of this test have been deleted from {partition_names(lost)}, for example by retention"
+            raise ControlError(CONFLICT, f"{reason}. To list those that are left, use records", prefix="expect: ")
         stable = yield from context.run(list_offsets(behind, LATEST, is_committed=True))
         reader = Reader(behind, {key: end.offset for key, end in stable.items()}, is_committed=True, step=BULK_STEP)
         while not reader.is_done and len(records) < limit:
@@ -104,7 +111,8 @@ def _compare(
 
     # Kafka keeps no order between partitions, even for one key.
     arrivals = [
-        Arrival(None if each.key is None else (each.partition, each.key), by_key.get(each.key, ())) for each in records
+        Arrival(None if each.key is None else (each.partition, each.key), by_key.get(each.key, ()), each.partition)
+        for each in records
     ]
     try:
         pairing = yield from pair(arrivals, len(expected), matches, earlier)

@@ -3,7 +3,7 @@
 A record may match several entries of the expected list, so the first choice can be wrong: `[{}, {"key": "a"}]` must
 accept the keys `a`, `b`. Records of one *chain*, which have the same key and partition, must keep the list's order.
 
-Taking the first free entry nearly always works, and needs one comparison for each record. If it gets stuck, the records
+Taking the next free entry nearly always works, and needs one comparison for each record. If it gets stuck, the records
 that compete for the same entries are paired anew, by a search for a bipartite matching that respects the chains.
 """
 
@@ -29,6 +29,7 @@ class Arrival(NamedTuple):
 
     chain: Hashable | None
     likely: Sequence[int] = ()
+    partition: int = 0
 
 
 class Pairing(NamedTuple):
@@ -42,23 +43,23 @@ def pair(
     arrivals: Sequence[Arrival], count: int, matches: Callable[[int, int], Work[bool]], earlier: Sequence[int] = ()
 ) -> Work[Pairing]:
     """Pair records with `count` entries. `earlier` is the result for the first records, if there is one."""
-    entries, taken = list(earlier), set(earlier)
-    free = {entry: None for entry in range(count) if entry not in taken}
+    entries, free = list(earlier), set(range(count)).difference(earlier)
     last = {each.chain: entry for each, entry in zip(arrivals, entries, strict=False)}
+    latest = {each.partition: entry for each, entry in zip(arrivals, entries, strict=False)}
     for record, arrival in enumerate(arrivals[len(entries) :], len(entries)):
         least = 0 if arrival.chain is None else last.get(arrival.chain, -1) + 1
-        for entry in chain(arrival.likely, free):
+        after = latest.get(arrival.partition, -1) + 1  # a partition usually keeps the list's order, even without keys
+        for entry in chain(arrival.likely, range(after, count), range(after)):
             if entry >= least and entry in free and (yield from matches(record, entry)):
                 entries.append(entry)
-                last[arrival.chain] = entry
-                del free[entry]
+                last[arrival.chain] = latest[arrival.partition] = entry
+                free.remove(entry)
                 break
         else:
             anew = yield from _pair_anew(arrivals[: record + 1], count, matches, entries)
             if anew.problem:
                 return anew
-            entries, taken = anew.entries, set(anew.entries)
-            free = {entry: None for entry in range(count) if entry not in taken}
+            entries, free = anew.entries, set(range(count)).difference(anew.entries)
             last = {each.chain: entry for each, entry in zip(arrivals, entries, strict=False)}
     return Pairing(entries)
 

@@ -10,7 +10,7 @@ from klamm.client.completeness import partition_names
 from klamm.control.catching_up import finders
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, TIMED_OUT, UNEXPECTED, ControlError, ExpectationError, NotYet
-from klamm.control.expecting.evidence import judge_commits, judge_delivery, undelivered
+from klamm.control.expecting.evidence import judge_commits, judge_delivery, judge_remains, undelivered
 from klamm.control.expecting.input import input_facts, produced_beside
 from klamm.control.expecting.output import Output
 from klamm.control.record_lines import comparison
@@ -20,12 +20,12 @@ from klamm.control.tracking.ledger import add_returned, keep_check, watch_share_
 from klamm.control.tracking.timeline import Timeline
 from klamm.control.waiting.holding import hold
 from klamm.control.waiting.record_counts import find_mistyped_topic
-from klamm.findings import Kind
+from klamm.findings import Finding, Kind, in_test
 from klamm.kproto.errors import KafkaError
 from klamm.metadata.controller.topic_names import invalid_name_reason
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from klamm.control.call import ControlCall
     from klamm.schemas.record_json import DecodedRecord
@@ -40,13 +40,17 @@ _WAY_OUT: Final = 'If that is intended, pass during, such as "1s", to watch the 
 
 
 async def expect(
-    call: ControlCall, *, topic: str, records: Sequence[Mapping[str, Any]], during: int | None
+    call: ControlCall, *, topic: str, records: Sequence[Mapping[str, Any]], during: int | None, only_waits: bool = False
 ) -> list[DecodedRecord]:
+    """Assert the records. With `only_waits`, wait for as many, because `klamm explore` judges them by itself."""
     if reason := invalid_name_reason(topic):
         raise ControlError(BAD_ARGUMENT, f"expect needs the name of one topic. {reason}")
-    output = Output(call, topic, records)
+    output = Output(call, topic, [{}] * len(records) if only_waits else records)
     try:
-        await call.retry(lambda: _check_complete(output))
+        if only_waits:
+            await call.retry(lambda: _check_count(output, output.read))
+            return output.records[: len(records)]
+        await call.retry(lambda: _check_count(output, lambda: _read(output)))
         if not during:
             await call.retry(lambda: _check_input(call, output))
         else:
@@ -69,8 +73,8 @@ async def _read(output: Output) -> None:
         raise _failure(UNEXPECTED, output, f"topic {output.topic} has {_PROBLEMS[problem]}", "expect: ")
 
 
-async def _check_complete(output: Output) -> None:
-    await _read(output)
+async def _check_count(output: Output, read: Callable[[], Awaitable[None]]) -> None:
+    await read()
     if (count := len(output.records)) < len(output.expected):
         topic_id, offsets, ends = output.position
         reason = f"topic {output.topic} has {count} of {len(output.expected)} expected records"
@@ -80,24 +84,27 @@ async def _check_complete(output: Output) -> None:
 
 
 async def _check_input(call: ControlCall, output: Output) -> None:
-    if not output.expected:
-        facts = await input_facts(call, output.topic)
-        gap = judge_commits(facts)
-        for each in facts.subscribers:
-            if each.is_share:
-                watch_share_group(call, each.group_id, each.lags)
-    elif not (gap := await _delivery_gap(call, output.topic)):
-        return
-    if gap:
+    if gap := await (_delivery_gap if output.expected else _commit_gap)(call, output.topic):
         await _read(output)
-        raise NotYet(f"{gap}. {_WAY_OUT}")
+        raise NotYet(gap)
+
+
+async def _commit_gap(call: ControlCall, topic: str) -> str:
+    facts = await input_facts(call, topic)
+    for each in facts.subscribers:
+        if each.is_share:
+            watch_share_group(call, each.group_id, each.lags)
+    if gap := judge_commits(facts):
+        return f"{gap}. {_WAY_OUT}"
+    return next((in_test(each) for each in judge_remains(facts) if each.kind not in call.allowed), "")
 
 
 async def _delivery_gap(call: ControlCall, topic: str) -> str:
     produced = produced_beside(call, topic)
     if Kind.UNREAD_INPUT in call.allowed or not produced or not undelivered(produced, await reads_of(call.cluster)):
         return ""
-    return judge_delivery(await input_facts(call, topic))
+    gap = judge_delivery(await input_facts(call, topic))
+    return gap and in_test(Finding(Kind.UNREAD_INPUT, gap))
 
 
 async def _await_transactions(call: ControlCall, output: Output) -> None:
@@ -113,7 +120,8 @@ async def _await_transactions(call: ControlCall, output: Output) -> None:
     async def attempt() -> None:
         await _read(output)
         if partitions := blocked():
-            raise NotYet(f"an open transaction holds back records in {partition_names(partitions)}")
+            text = f"an open transaction holds back records in {partition_names(partitions)}"
+            raise NotYet(in_test(Finding(Kind.HIDDEN_RECORDS, text)))
 
     if blocked() and Kind.HIDDEN_RECORDS not in call.allowed:
         await call.retry(attempt)

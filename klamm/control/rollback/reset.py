@@ -18,7 +18,7 @@ from klamm.control.call import ControlCall
 from klamm.control.declarations import KeptKind
 from klamm.control.disruptions.groups import commit, group_of, groups_with_unaware_members, remove_members
 from klamm.control.disruptions.nodes import end_outage_for_reset
-from klamm.control.disruptions.recovery import hint_at_shared_failures, recover
+from klamm.control.disruptions.recovery import keep_wider_failures, recover
 from klamm.control.errors import CONFLICT, ControlError, NotYet
 from klamm.control.node_context import NodeContext
 from klamm.control.rollback import sequences
@@ -50,7 +50,7 @@ _HOW_TO_GO_ON: Final = "The data is deleted, but that member may read new record
 
 async def reset(call: ControlCall, *, keep: Collection[KeptKind] | None, keep_topics: bool) -> results.Deletion:
     await protect_earlier_data(call, keeps_topics=keep_topics)
-    hint_at_shared_failures(call, "reset")
+    keep_wider_failures(call, "reset")
     await end_outage_for_reset(call)
     await recover(call)
     await call.require_all_brokers(includes_stopped=True)

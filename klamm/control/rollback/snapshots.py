@@ -17,7 +17,7 @@ from klamm.control import results
 from klamm.control.call import ControlCall, ControlledCluster
 from klamm.control.controlled_nodes import ControlledNode
 from klamm.control.disruptions.advance import ClusterAges, remember_ages
-from klamm.control.disruptions.recovery import hint_at_shared_failures, recover
+from klamm.control.disruptions.recovery import keep_wider_failures, recover
 from klamm.control.disruptions.replicas import await_replication
 from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.node_context import NodeContext
@@ -123,7 +123,7 @@ async def restore(call: ControlCall, *, id: int) -> results.Restored:
         ids = f"the ids are 1 to {len(snapshots.taken)}" if snapshots.taken else "none has been taken"
         raise ControlError(NOT_FOUND, f"there is no snapshot {id}: {ids}")
     wanted = snapshots.taken[id - 1]
-    hint_at_shared_failures(call, "restore")
+    keep_wider_failures(call, "restore")
     await recover(call)
     stopped = [node for node in nodes if not node.is_ready]
 

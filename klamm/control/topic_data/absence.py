@@ -117,6 +117,8 @@ async def _repeat_all(
         repeating.own_allowed = check.allowed
         if await _is_done(_repeat(repeating, check), (until_ms - clock.monotonic_ms()) / 1000):
             repeated.append(Repeated(scope, repeating.remaining_findings, check.is_exact))
+        elif check.is_exact and not call.cluster.unavailable_ids:  # a test may end with a broken cluster
+            call.add_finding(Kind.NOT_RECOVERED, f"expect: cannot read topic {check.topic} once more")
     return repeated
 
 

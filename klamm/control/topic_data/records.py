@@ -109,10 +109,7 @@ async def records(
     page's `cursor`, and how many records it has `matched`. All pages share one timeout.
     """
     wanted = int(where is not None or cursor is not None) if count is None else count
-    if where is not None and partition not in (None, where.get("partition", partition)):
-        raise ControlError(BAD_ARGUMENT, f"no record is in both partition {partition} and {where['partition']}")
-    if where is not None and partition is None:
-        partition = where.get("partition")
+    partition = _only_partition(partition, where or {})
     query, matching = _Query(topic, partition, decode, where), dict[int, list[Any]]()
     before, began_ms, has_ended = call.cluster.singleton(_Cursors).resume(call, cursor)
     progress, is_last = before, call.remaining_ms <= 0
@@ -163,6 +160,12 @@ async def records(
         return found
     cursor = call.cluster.singleton(_Cursors).keep(_Cursor(progress, began_ms, is_last))
     return RecordPage(found, cursor, is_first=progress.topic_id != before.topic_id)
+
+
+def _only_partition(partition: int | None, where: Mapping[str, Any]) -> int | None:
+    if partition not in (None, where.get("partition", partition)):
+        raise ControlError(BAD_ARGUMENT, f"no record is in both partition {partition} and {where['partition']}")
+    return where.get("partition") if partition is None else partition
 
 
 async def _doubt_about_misses(

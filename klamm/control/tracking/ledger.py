@@ -42,6 +42,10 @@ class Ledger:
         self.reset_ms = 0
         self.declared_ends: dict[Log, int] = {}
         """Where the declared records end in each partition."""
+        self.known_ends: Mapping[Log, int] = {}
+        """Where the logs ended when a control last looked."""
+        self.trimmed_topics: set[str] = set()
+        """The topics of which a control has deleted records."""
         self.snapshot_ends: dict[int, Mapping[Log, int]] = {}
         """Where the logs end in each snapshot, by its id."""
         self.earlier_groups: set[str] = set()
@@ -91,6 +95,7 @@ def add_trigger(call: ControlCall, topic: str | None = None) -> None:
             scope.checks.clear()
         elif topic is not None:
             take_checks(scope, lambda check: check.topic == topic)
+            scope.foreign_topics.add(topic)
 
 
 def add_produced(call: ControlCall, topic: str, written: Sequence[WrittenRecord], *, is_committed: bool) -> None:
@@ -134,6 +139,7 @@ def add_returned(
 def forget_topic(cluster: ControlledCluster, topic: str) -> None:
     """Note that a test has deleted records, and so no longer expects anyone to read them."""
     _forget_offsets(cluster.singleton(Ledger).read_to, topic)
+    cluster.singleton(Ledger).trimmed_topics.add(topic)
     for scope in cluster.scopes.open.values():
         take_checks(scope, lambda check: check.topic == topic)
         _forget_offsets(scope.inputs, topic)
@@ -144,11 +150,12 @@ def begin_again(cluster: ControlledCluster, deleted_groups: Collection[str], sna
     ledger = cluster.singleton(Ledger)
     ledger.earlier_groups.update(deleted_groups)
     ledger.reset_ms, ledger.saved_reads = cluster.clock.time_ms(), merged([])
-    for facts in ledger.read_to, ledger.matched, ledger.used_topics, ledger.sought_groups:
+    for facts in ledger.read_to, ledger.matched, ledger.used_topics, ledger.sought_groups, ledger.trimmed_topics:
         facts.clear()
+    ledger.known_ends = {} if snapshot_id is None else ledger.snapshot_ends.get(snapshot_id, {})
     for scope in cluster.scopes.open.values():
         scope.clear()
-        scope.starts = {} if snapshot_id is None else ledger.snapshot_ends.get(snapshot_id, {})
+        scope.starts = ledger.known_ends
 
 
 def _forget_offsets(offsets: dict[TopicPartition, Any], topic: str) -> None:

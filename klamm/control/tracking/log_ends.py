@@ -16,6 +16,8 @@ from klamm.kproto.uuids import uuid_bytes
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from klamm.control.call import ControlCall
     from klamm.control.node_context import NodeContext
     from klamm.runtime.steps import Work
@@ -32,17 +34,18 @@ def starts_of(call: ControlCall) -> dict[Log, int]:
     return starts
 
 
-async def current_ends(call: ControlCall) -> dict[Log, int]:
-    """Return the ends of the logs that can be read now."""
+async def current_ends(call: ControlCall) -> Mapping[Log, int]:
+    """Return the ends of the logs. An unavailable log keeps its last known end."""
+    ledger = call.cluster.singleton(Ledger)
     with contextlib.suppress(TimeoutError, KafkaError, ControlError):
         async with asyncio.timeout(_NOTING_S * call.cluster.slowness):
-            return await call.cluster.new_call(0).run_on_any_broker(log_ends, True)
-    return {}
+            ledger.known_ends = await call.cluster.new_call(0).run_on_any_broker(log_ends, ledger.known_ends)
+    return ledger.known_ends
 
 
-def log_ends(context: NodeContext, is_partial: bool = False) -> Work[dict[Log, int]]:
-    """Return the log end offsets of the users' topics. With `is_partial`, unavailable ones are omitted at once."""
-    if is_partial:
+def log_ends(context: NodeContext, known: Mapping[Log, int] | None = None) -> Work[dict[Log, int]]:
+    """Return the log end offsets of the users' topics. With `known`, this does not wait for an unavailable one."""
+    if known is not None:
         context = context.retrying_for(0)
     logs = {
         (topic.name, row.index): Log(topic.name, uuid_bytes(topic.topic_id), row.index)
@@ -50,5 +53,5 @@ def log_ends(context: NodeContext, is_partial: bool = False) -> Work[dict[Log, i
         if not topic.is_internal and topic.name != SCHEMAS_TOPIC
         for row in topic.partitions
     }
-    ends = yield from context.run(list_offsets(logs, LATEST, is_partial=is_partial, is_replicated=False))
-    return {logs[partition]: end.offset for partition, end in ends.items()}
+    ends = yield from context.run(list_offsets(logs, LATEST, is_partial=known is not None, is_replicated=False))
+    return {log: ends[key].offset if key in ends else (known or {}).get(log, 0) for key, log in logs.items()}

@@ -36,7 +36,7 @@ async def find_dropped(call: ControlCall, group_id: str, partitions: Collection[
         for offset in row.offsets
         if (row.key, offset) not in known_drops
     }
-    if not new or await _has_dead_letters(call):
+    if not new or await _count_dead_letters(call) >= len(new):
         return
     known_drops.update(new)
     (key, offset), deliveries = next(iter(new.items()))
@@ -49,6 +49,6 @@ async def find_dropped(call: ControlCall, group_id: str, partitions: Collection[
     )
 
 
-async def _has_dead_letters(call: ControlCall) -> bool:
+async def _count_dead_letters(call: ControlCall) -> int:
     starts, ends = starts_of(call), await call.run_on_any_broker(log_ends)
-    return any(is_for_dead_letters(log.topic) and end > starts.get(log, 0) for log, end in ends.items())
+    return sum(end - starts.get(log, 0) for log, end in ends.items() if is_for_dead_letters(log.topic))

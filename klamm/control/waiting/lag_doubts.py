@@ -65,9 +65,11 @@ async def check_input_read(
     NotYet while the group may still subscribe to the input.
     """
     group_id, reads = state["group"], await reads_of(call.cluster)
-    if not reads.is_complete or reads.maybe_of_group(group_id).deliveries:
+    topics, recent = {row["topic"] for row in state["partitions"]}, reads.since(call.scope.heir.reads_since_s)
+    if not reads.is_complete or recent.of_group(group_id).deliveries:
         return
-    topics = {row["topic"] for row in state["partitions"]}
+    if any(each.partition[0] in topics for each in recent.maybe_of_group(group_id).deliveries):
+        return
     is_sought = group_id in call.cluster.singleton(Ledger).sought_groups
     inputs = {
         (name, index): offsets.start

@@ -96,6 +96,8 @@ class Repetition(Follower, Generic[R]):
             self.waits += 1
         if is_wait and self._behaviour.is_known and not self._script.expects_timeout:
             arguments["timeout"] = _TIMEOUT_FACTOR * self._options.patience_s  # recovering takes longer than usual
+        if "only_waits" in control.flags and self._behaviour.is_known:
+            arguments["only_waits"] = True  # a duplicate must not keep the test from sending the rest of its input
         run.is_available.wait()
         if control.effect is Effect.WRITE:
             with self._as_the_search():

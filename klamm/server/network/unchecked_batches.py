@@ -7,7 +7,7 @@ go past a corrupt batch only if the application seeks.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import apis
 from klamm.server.handlers.api_versions import client_library
@@ -19,6 +19,9 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
     from klamm.server.network.call import RequestCall
     from klamm.server.network.connection import Connection
+
+_ADVANCE_MAX: Final = 2**31
+"""After a failed check, librdkafka can take bytes of the batch for its next offset, and so ask for an absurd one."""
 
 
 class UncheckedBatches:
@@ -73,6 +76,6 @@ class UncheckedBatches:
         for item, last_offset in last_offsets.items():
             if (offset := offsets.get((item.topic, item.partition))) is not None:
                 self._awaited.pop(connection, None)
-                if offset > last_offset:
+                if 0 < offset - last_offset <= _ADVANCE_MAX:
                     text = f"client {client_id} has read past the corrupt batch in {item.topic}-{item.partition}"
                     self._by_rule.setdefault(rule_id, text)

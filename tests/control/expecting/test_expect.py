@@ -153,6 +153,35 @@ def test_a_topic_that_is_created_again_counts_from_its_beginning(cluster):
     assert post(cluster, "expect", topic="invoices", records=[{}], scope=scope)[0]["offset"] == 0
 
 
+def test_a_test_that_begins_during_an_outage_knows_the_earlier_records(cluster):
+    fixture = post(cluster, "begin_scope", kind="fixture")
+    produce(cluster, "invoices", "old")
+    cluster.control("outage", **fixture)
+    test = cluster.control("begin_scope")
+    cluster.control("end_outage", **test)
+    assert cluster.control("expect", topic="invoices", records=[], during="1ms", **test) == []
+
+
+def test_the_calls_of_several_running_tests_count_from_the_oldest(cluster):
+    post(cluster, "begin_scope")
+    produce(cluster, "invoices", "tea")
+    shared = post(cluster, "begin_scope", kind="run")
+    assert len(post(cluster, "expect", topic="invoices", records=[{}], timeout=0.05, **shared)) == 1
+    post(cluster, "begin_scope")
+    produce(cluster, "invoices", "again")
+    assert [each["kind"] for each in post(cluster, "end_scope", **shared)["findings"]] == ["late-record"]
+
+
+def test_expired_records_fail_it_but_those_that_the_test_has_deleted_do_not(cluster):
+    cluster.produce("invoices", "expires")
+    cluster.advance("8d")
+    with pytest.raises(ControlError, match="have been deleted from invoices-"):
+        cluster.expect("invoices", [], during="1ms")
+    cluster.produce("orders", "deleted")
+    cluster.delete_records("orders")
+    assert cluster.expect("orders", [], during="1ms") == []
+
+
 @pytest.mark.parametrize("is_committed", [True, False])
 def test_an_open_transaction_is_awaited(cluster, is_committed):
     cluster.produce("invoices", "first", transaction="committed")

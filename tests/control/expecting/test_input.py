@@ -10,7 +10,12 @@ from klamm.testing import Cluster, ExpectationError
 from tests.control.members import member, produce, producer_of
 
 QUICK = {"fetch.wait.max.ms": 10, "auto.offset.reset": "earliest", "enable.auto.commit": False, "log_level": 0}
-AUTOMATIC = {"enable.auto.commit": True, "auto.commit.interval.ms": 20}
+STYLES = {
+    "automatic": {"enable.auto.commit": True, "auto.commit.interval.ms": 20, "enable.auto.offset.store": False},
+    "new": {"group.protocol": "consumer"},
+    "latest": {"auto.offset.reset": "latest"},
+    "uncommitted": {"isolation.level": "read_uncommitted"},
+}
 
 
 @pytest.fixture
@@ -43,8 +48,7 @@ class Stage:
         if self.style == "share":
             consumer = ShareConsumer(config | {"group.id": "workers", "log_level": 0})
         else:
-            own = {"automatic": AUTOMATIC | {"enable.auto.offset.store": False}, "new": {"group.protocol": "consumer"}}
-            consumer = Consumer(config | QUICK | {"group.id": self.group} | own.get(self.style, {}))
+            consumer = Consumer(config | QUICK | {"group.id": self.group} | STYLES.get(self.style, {}))
         if self.style in ("assigned", "no group"):
             consumer.assign([TopicPartition(self.topic, 0, 0)])
         else:
@@ -70,7 +74,7 @@ class Stage:
 
 
 def is_waiting(cluster, cause):
-    with pytest.raises(ExpectationError, match=f"{cause}.*pass during") as raised:
+    with pytest.raises(ExpectationError, match=f"{cause}.*(pass during|allow=)") as raised:
         cluster.expect("orders-dlq", [], timeout=0.05)
     return raised.value.status == 408
 
@@ -143,7 +147,79 @@ def test_a_stopped_application_and_the_group_of_an_earlier_one(cluster):
 def test_an_offset_that_the_test_has_set_is_no_evidence(cluster):
     cluster.produce("orders", "tea")
     cluster.seek("billing", "orders", to="latest")
-    assert is_waiting(cluster, "group billing has skipped the input")
+    assert is_waiting(cluster, "group billing has skipped input")
+
+
+def test_each_topic_that_the_test_has_written_needs_a_reader(cluster):
+    cluster.produce("prices", "350")
+    cluster.produce("orders", "poison", partition=0)
+    with member(cluster, "pricing", "prices"):
+        cluster.wait(group="pricing", lag=0, timeout=60)
+        assert is_waiting(cluster, "nobody has read the input in orders-0")
+        assert cluster.expect("orders-dlq", [], allow=["unread-input"]) == []
+
+
+def test_a_skipped_record_is_not_dealt_with(cluster):
+    cluster.produce("orders", "poison", partition=0)
+    stage = Stage(cluster, "latest")
+    stage.gate.set()
+    with cluster.run(stage.run):
+        cluster.wait(group="billing", timeout=60)
+        cluster.produce("orders", "tea", partition=0)
+        assert cluster.expect("orders-dlq", [], allow=["skipped-input"], timeout=60) == []
+        assert is_waiting(cluster, "group billing has skipped input in orders-0")
+
+
+def test_aborted_input_leaves_no_lag_and_is_no_evidence(cluster):
+    cluster.produce("orders", "tea", transaction="aborted")
+    stage = Stage(cluster, "uncommitted", target="orders-dlq")
+    with cluster.run(stage.run):
+        assert stage.has_record.wait(60) and is_waiting(cluster, "has no committed record")
+
+
+def test_an_output_topic_with_the_name_of_another_services_retries(cluster):
+    cluster.produce("orders", "tea")
+    stage = Stage(cluster, "manual", target="payment-retry")
+    stage.gate.set()
+    with cluster.run(stage.run):
+        assert cluster.expect("orders-dlq", [], timeout=60) == []
+
+
+def test_parallel_tests_have_only_their_own_input(cluster):
+    mine, other = cluster.control("begin_scope"), cluster.control("begin_scope")
+    cluster.control("produce", topic="orders", value="tea", **mine)
+    cluster.control("produce", topic="prices", value="350", **other)
+    stage = Stage(cluster, "manual")
+    with cluster.run(stage.run), member(cluster, "pricing", "prices"):
+        assert stage.has_record.wait(60)
+        assert cluster.control("expect", topic="prices-dead", records=[], timeout=60, **other) == []
+        cluster.control("end_scope", **other)
+        with pytest.raises(ExpectationError, match="billing has not committed"):
+            cluster.control("expect", topic="orders-dlq", records=[], timeout=0.05, **mine)
+
+
+def test_what_an_earlier_test_has_read_is_no_evidence():
+    with Cluster(topics={"orders": {"records": ["old"]}, "refunds": 1, "orders-dlq": 1}) as cluster:
+        first = cluster.control("begin_scope")
+        with member(cluster, "billing", "orders"):
+            assert cluster.control("expect", topic="orders-dlq", records=[], timeout=60, **first) == []
+            cluster.control("end_scope", **first)
+            second = cluster.control("begin_scope")
+            with pytest.raises(ExpectationError, match="before this test"):
+                cluster.control("expect", topic="orders-dlq", records=[], timeout=0.05, **second)
+            cluster.control("produce", topic="refunds", value="new", **second)
+            with pytest.raises(TimeoutError, match="unread-input"):
+                cluster.control("wait", group="billing", lag=0, timeout=0.05, **second)
+
+
+def test_another_group_with_the_same_client_id_is_no_evidence_for_a_wait(cluster):
+    with member(cluster, "billing", "changelog"), member(cluster, "audit", "orders-retry"):
+        cluster.wait(group="billing", timeout=60)
+        produce(cluster, "orders-retry", "seen")
+        cluster.wait(group="audit", lag=0, timeout=60)
+        cluster.produce("orders", "tea")
+        with pytest.raises(TimeoutError, match="unread-input"):
+            cluster.wait(group="billing", lag=0, timeout=0.05)
 
 
 def test_a_crash_ends_it(cluster):

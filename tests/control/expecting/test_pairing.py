@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from klamm.control.expecting.pairing import Arrival, pair
 
 
-def paired(chains, table, count, earlier=(), likely=None):
+def paired(chains, table, count, earlier=(), likely=None, partitions=None):
     """Pair records, each of which matches the entries in its row of `table`. Also count the comparisons."""
     comparisons = []
 
@@ -18,7 +18,10 @@ def paired(chains, table, count, earlier=(), likely=None):
         yield
         return entry in table[record]
 
-    arrivals = [Arrival(chain, likely[index] if likely else ()) for index, chain in enumerate(chains)]
+    arrivals = [
+        Arrival(chain, likely[index] if likely else (), partitions[index] if partitions else 0)
+        for index, chain in enumerate(chains)
+    ]
     work = pair(arrivals, count, matches, earlier)
     while True:
         try:
@@ -63,3 +66,9 @@ def test_the_problem_is_named(chains, table, problem):
 def test_a_long_list_with_keys_needs_one_comparison_for_each_record():
     table = [[entry] for entry in reversed(range(1000))]
     assert paired(range(1000), table, 1000, likely=table)[1] == 1000
+
+
+def test_a_long_list_without_keys_needs_a_few_comparisons_for_each_record():
+    entries = sorted(range(999), key=lambda entry: entry % 3)
+    table, partitions = [[entry] for entry in entries], [entry % 3 for entry in entries]
+    assert paired([None] * 999, table, 999, partitions=partitions)[1] < 3 * 999
