@@ -450,10 +450,10 @@ def test_keys_are_placed_with_the_id_that_their_schema_file_gets(cluster, from_f
 def test_a_pipe_lifts_the_retention_of_its_own_topic_for_a_later_old_record(cluster, monkeypatch, obstacle):
     def chunks():
         if obstacle == "created by another":
-            cluster.create_topic("piped")
+            cluster.create_topic("growing")
         for days in 0, 30, 40:
             yield json.dumps({"value": "x", "timestamp": ago(days)}).encode() + b"\n"
-            cluster.wait(topic="piped", timeout=60)  # lines that arrive together would be judged together
+            cluster.wait(topic="growing", timeout=60)  # lines that arrive together would be judged together
 
     def deny(*_):
         raise KafkaError(errors.TOPIC_AUTHORIZATION_FAILED, "denied")
@@ -461,9 +461,9 @@ def test_a_pipe_lifts_the_retention_of_its_own_topic_for_a_later_old_record(clus
     monkeypatch.setattr("klamm.cli.commands.produce.input_chunks", chunks)
     if obstacle == "denied":
         monkeypatch.setattr("klamm.cli.commands.produce.alter_configs", deny)
-    assert refused("produce piped --json") == "retention" if obstacle else warnings_of("produce piped --json") == ""
+    assert refused("produce growing --json") == "retention" if obstacle else warnings_of("produce growing --json") == ""
     cluster.advance("8d")
-    assert len(cluster.records("piped")) == (0 if obstacle else 3)
+    assert len(cluster.records("growing")) == (0 if obstacle else 3)
 
 
 def test_a_refusal_creates_no_topic(cluster):

@@ -121,7 +121,7 @@ def test_a_dropped_record_fails_the_end_of_a_test_that_has_waited_for_it(cluster
     if excuse == "settlements":
         assert cluster.settlements("g")["dropped"] == 2
     elif excuse == "dead letter":
-        cluster.produce("dlq.t", "a")
+        cluster.produce("dlq.t", values=["a", "b"])
     dropped = stops(Kind.DROPPED_RECORD, "dropped offset 0 of t-0 after 2 delivery attempts, and 1 more")
     with nullcontext() if excuse else dropped:
         cluster.stop()

@@ -1,5 +1,7 @@
 """The observations in the report and in the console, on different clusters and with an incomplete request log."""
 
+from functools import partial
+
 from confluent_kafka import TopicPartition
 
 from compat.harness.waiting import wait_until
@@ -116,11 +118,12 @@ def test_an_evicted_fetch_is_not_taken_for_a_skipped_record(monkeypatch):
         cluster.seek("billing", "one", to=1)
         with consumer(cluster, "one", fetch_wait_max_ms=1, reconnect_backoff_ms=1) as client:
             (record,) = take(client, 1)
-            wait_until(lambda: cluster.requests("Fetch", complete=False).dropped, "the first fetch is evicted")
+            fetches = partial(cluster.requests, "Fetch", complete=False)
+            wait_until(lambda: fetches().dropped, "the first fetch is evicted")
             with cluster.fault("lose_request", api="Fetch", times=1):
-                first = cluster.requests("Fetch")[0]["connection"]
-                wait_until(lambda: cluster.requests("Fetch")[0]["connection"] != first, "its connection is evicted")
-                assert cluster.requests("OffsetFetch")
+                first = fetches()[0]["connection"]
+                wait_until(lambda: fetches()[0]["connection"] != first, "its connection is evicted")
+                assert cluster.requests("OffsetFetch", complete=False)
                 assert kinds(cluster) == []
             commit(client, record, 1)
         assert kinds(cluster) == []

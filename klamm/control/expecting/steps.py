@@ -35,6 +35,7 @@ _PROBLEMS: Final = {
     "surplus": "a record more often than expected",
     "order": "the records of one key in another order than expected",
 }
+_ANY_RECORD: Final[Mapping[str, Any]] = {"headers": []}
 _DIAGNOSIS_S: Final = 1.0
 _WAY_OUT: Final = 'If that is intended, pass during, such as "1s", to watch the topic for that long instead'
 
@@ -45,7 +46,7 @@ async def expect(
     """Assert the records. With `only_waits`, wait for as many, because `klamm explore` judges them by itself."""
     if reason := invalid_name_reason(topic):
         raise ControlError(BAD_ARGUMENT, f"expect needs the name of one topic. {reason}")
-    output = Output(call, topic, [{}] * len(records) if only_waits else records)
+    output = Output(call, topic, [_ANY_RECORD] * len(records) if only_waits else records)
     try:
         if only_waits:
             await call.retry(lambda: _check_count(output, output.read))

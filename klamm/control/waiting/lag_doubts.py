@@ -66,9 +66,8 @@ async def check_input_read(
     """
     group_id, reads = state["group"], await reads_of(call.cluster)
     topics, recent = {row["topic"] for row in state["partitions"]}, reads.since(call.scope.heir.reads_since_s)
-    if not reads.is_complete or recent.of_group(group_id).deliveries:
-        return
-    if any(each.partition[0] in topics for each in recent.maybe_of_group(group_id).deliveries):
+    received = recent.maybe_of_group(group_id).deliveries  # another group can have the same client id
+    if not reads.is_complete or any(each.group == group_id or each.partition[0] in topics for each in received):
         return
     is_sought = group_id in call.cluster.singleton(Ledger).sought_groups
     inputs = {

@@ -190,7 +190,7 @@ def test_parallel_tests_have_only_their_own_input(cluster):
     cluster.control("produce", topic="orders", value="tea", **mine)
     cluster.control("produce", topic="prices", value="350", **other)
     stage = Stage(cluster, "manual")
-    with cluster.run(stage.run), member(cluster, "pricing", "prices"):
+    with cluster.run(stage.run, stop_warnings=False), member(cluster, "pricing", "prices"):
         assert stage.has_record.wait(60)
         assert cluster.control("expect", topic="prices-dead", records=[], timeout=60, **other) == []
         cluster.control("end_scope", **other)
