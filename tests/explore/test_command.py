@@ -37,9 +37,9 @@ def test_duplicates_fail_with_exactly_once(project):
 def test_the_registry_fails_once(project, mode, expected):
     schema = """[[schemas]]\nsubject = "orders-value"\ntype = "JSON"\nschema = '{"type": "object"}'\n"""
     (project / "orders.toml").write_text(schema + (project / "orders.toml").read_text())
-    arguments = ["--registry", "0", "--quiet", "0.5", "--replay", "refused-schema"]
+    arguments = ["--registry", "0", "--quiet", "0.5", "--replay", "registry-error"]
     status, found = verdicts(project, *arguments, "--", sys.executable, "typed.py", mode)
-    assert (status, found["refused-schema"]) == expected
+    assert (status, found["registry-error"]) == expected
 
 
 def test_a_check_judges_output_that_is_not_in_kafka(project):

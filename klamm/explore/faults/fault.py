@@ -25,7 +25,7 @@ class Kind(StrEnum):
     """Refuses a write to TOPIC, and fails the first commit with `REBALANCE_IN_PROGRESS`."""
     REFUSED_FETCH = "refused-fetch"
     """Refuses the first fetch from TOPIC with `TOPIC_AUTHORIZATION_FAILED`, as while ACLs are replaced."""
-    REFUSED_SCHEMA = "refused-schema"
+    REFUSED_SCHEMA = "registry-error"
     """Responds with status 503 to the first lookup of a record's schema in the Schema Registry."""
     LOST_RESPONSE = "lost-response"
     """Stores a write to TOPIC, and closes the connection before the response."""
