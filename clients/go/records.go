@@ -15,6 +15,8 @@ import (
 // A Message is a record to write.
 //
 // As Key or Value, a []byte or string is written as it is, nil is null, and anything else is written as JSON.
+// A value whose JSON is a string, such as a time.Time, is written without quotes, and one whose JSON is null as null.
+// A time.Time inside a value fits a schema's timestamp, except in declared records and in [Cluster.Control].
 type Message struct {
 	Key, Value any
 	Headers    []Header
@@ -68,7 +70,7 @@ type ProduceOptions struct {
 }
 
 // Produce writes one record for each value. A value is a [Message], or anything that can be a Message's Value.
-// Fault rules do not apply.
+// Fault rules do not apply. A []string is one value, and is written as a JSON array.
 //
 //	cluster.Produce(ctx, "orders", "tea", klamm.Message{Key: "alice", Value: Order{Cups: 2}})
 func (c *Cluster) Produce(ctx context.Context, topic string, values ...any) (Produced, error) {
@@ -196,7 +198,7 @@ type Query struct {
 	Count int
 	// Where has the fields that a record must have: any of "key", "value", "headers", "partition", "offset" and
 	// "timestamp". A JSON object may have further fields. For example: Args{"value": Args{"status": "paid"}}.
-	// A struct's field is not compared if omitempty leaves it out.
+	// A struct's field is not compared if omitempty leaves it out. To match false or 0, use Args.
 	Where Args
 	// Partition comes from [Partition]. By default, all partitions are read.
 	Partition *int

@@ -40,7 +40,7 @@ def add_server_argument(parser: argparse.ArgumentParser) -> None:
         "--command-config",
         metavar="FILE",
         default=os.environ.get(CONFIG_VARIABLE) or None,
-        help=f"Kafka client properties file with TLS and SASL settings (default: ${CONFIG_VARIABLE})",
+        help=f"properties file of a Kafka client or kcat, for TLS and SASL (default: ${CONFIG_VARIABLE})",
     )
 
 

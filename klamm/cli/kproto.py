@@ -23,7 +23,11 @@ decode   {"name": "FetchRequest", "version": 12, "hex": "..."} -> {"json": ..., 
 encode   {"name", "version", "json", "unknown_tags"}           -> {"hex": "..."}
 batches  {"hex": "..."}                                        -> batch headers and records
 
-Reads the standard input. `name` is the message's name in Kafka's schemas, `hex` its body without size and header."""
+Reads the standard input. `name` is the message's name in Kafka's schemas, `hex` its body without size and header.
+An `id` is copied to the result, and an invalid line gives {"error": ...}. `json` has Kafka's own JSON format, with
+bytes in base64. `reencoded_equal` says whether encoding it gives the same bytes, and `bytes_left` counts trailing ones.
+
+Remove the prefix of a record from an internal log: three varints in the metadata log, and an int16 in the others."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -48,6 +48,12 @@ Give clients the proxy's address as their bootstrap address. The proxy replaces 
 so clients reach all nodes of the cluster through it. docs/reference/fault-rules.md describes rules,
 and docs/guides/proxy.md describes traces and replays.
 
+With --json, a line has time_ms, connection and event (open, request, answer, close or note). Messages add api, version,
+correlation_id, size_bytes, took_ms, errors, topics, groups, records_bytes and fault, and with --show full json.
+
+To replay a session with SASL, pass --command-config, or record PLAIN or OAUTHBEARER with --record-secrets. A replay
+exits with 0 if all responses are equal, 1 if some differ, and 2 if the trace is invalid or the login fails.
+
 examples:
   klamm proxy --listen 127.0.0.1:9192 --to 127.0.0.1:9092
   klamm proxy --listen :9192 --to broker:9092 --record session.trace --show full

@@ -1,6 +1,6 @@
 """Reads and writes proxy traces: one JSON line for the header, and one for each event in order.
 
-klamm/proxy/README.md describes the format. Frames are hex-encoded, without their size prefix.
+docs/reference/proxy.md describes the format. Frames are hex-encoded, without their size prefix.
 """
 
 from __future__ import annotations

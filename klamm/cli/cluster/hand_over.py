@@ -42,6 +42,7 @@ steps:
   leave        removes the old nodes; klamm exits automatically
 
 The command can be interrupted at any time. Run it again to resume.
+--throttle must be higher than your producers' write rate.
 
 exit status: 0 done, or no obstacle in a dry run; 1 an obstacle, or no progress; 2 invalid input, or no broker responds
 
@@ -58,7 +59,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--to", type=str.lower, choices=["kafka", "klamm"], default="kafka", help="the target (default: kafka)")
     add("--dry-run", action="store_true", help="only show the plan and any obstacles")
-    add("--yes", action="store_true", help="do not ask for confirmation")
+    add("--yes", action="store_true", help="do not ask for confirmation; required without a terminal")
     add("--until", choices=["join", "replicas", "controllers"], metavar="STEP", help="stop after this step")
     add("--dir", metavar="DIR", help="directory for the new nodes (default: hand-over-to-kafka or -klamm)")
     add("--throttle", type=_rate, default="50M", metavar="RATE",
@@ -66,7 +67,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--replication-factor", type=_count, metavar="N", help="replicas per partition (default: unchanged)")
     add("--timeout", type=seconds, default=900.0, metavar="SECONDS",
         help="give up after this time without progress (default: 900)")  # fmt: skip
-    add("--json", action="store_true", help="print one JSON object for each event")
+    add("--json", action="store_true", help="print one JSON object for each event, with step, event and text")
     new_node_options.add_arguments(parser)
 
 

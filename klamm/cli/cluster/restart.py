@@ -12,6 +12,8 @@ from typing import Any, Final
 _POLL_S: Final = 0.05
 _EPILOG = """\
 Each node is restarted when all replicas are in sync again. The restart stops if the cluster has problems.
+SIGUSR1 to `klamm start` begins such a restart too, as does the line `restart` with --stop-on-stdin-close. The field
+`restart` of cluster.json in the data directory has the progress.
 
 exit status: 0 all nodes were restarted, 1 not all were restarted, 2 no cluster is running in the directory
 

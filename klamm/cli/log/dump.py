@@ -37,7 +37,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("paths", nargs="*", metavar="PATH", help="a file or a directory")
     parser.add_argument("--files", metavar="A,B,...", help="more files, separated by commas")
     parser.add_argument(
-        "--json", action="store_true", help="print one JSON object per line (see klamm/log/tools/README.md)"
+        "--json", action="store_true", help="print one JSON object per line (see docs/reference/log-tools.md)"
     )
     what = parser.add_argument_group("segments")
     what.add_argument("--deep-iteration", action="store_true", help="show records, not only batches")

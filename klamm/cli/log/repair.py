@@ -31,6 +31,9 @@ transactions, producer snapshots and leader epochs are rebuilt from the batches.
 a log are lowered. The report names the offsets that are lost. A transaction keeps its outcome; if that is lost
 too, the transaction is aborted.
 
+With --json, a step has action, file, message and quarantine. The action is move_bytes, move_file, cut, drop, rebuild,
+write, lost, or leave for a problem that is not repaired. Lost records have first_offset and last_offset.
+
 exit status: 0 everything is repaired, 1 something could not be repaired or an outcome is lost, 2 refused
 
 examples:

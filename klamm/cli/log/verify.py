@@ -27,6 +27,9 @@ Checks the format, CRC and order of all batches (with --deep also every record),
 compares indexes, aborted transactions, producer snapshots and leader epochs with the log; checks checkpoints,
 meta.properties, quorum-state, the metadata log and its snapshots; and compares the partitions with the metadata.
 
+With --json, a finding has severity (error, warning or info), code, file, message, offset, position, and recovery,
+which is what the next startup does.
+
 exit status: 0 no errors or warnings, 1 errors or warnings,
              2 DIR is unreadable, or is the directory of a cluster or node
 

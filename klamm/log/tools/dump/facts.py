@@ -1,6 +1,6 @@
 """Defines the dump options, and the "facts" that a dump consists of. Each fact is one JSON object.
 
-Every fact has the keys `fact` (its kind) and `file` (the path). klamm/log/tools/README.md lists the fields of every
+Every fact has the keys `fact` (its kind) and `file` (the path). docs/reference/log-tools.md lists the fields of each
 kind. The values, their order and their names are those of kafka-dump-log, except that the names are in snake_case.
 Damage is reported as facts too (see `DAMAGE`).
 """

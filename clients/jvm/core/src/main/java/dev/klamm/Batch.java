@@ -17,7 +17,8 @@ import java.util.Map;
  *
  * <p>As a key, value or header value, a byte array or string is written as it is, and null is null. Maps, collections,
  * arrays, Java records, numbers and booleans are written as JSON. An object that has Jackson's annotations is written
- * by the project's Jackson. Other objects cause an IllegalArgumentException.
+ * by the project's Jackson. Other objects cause an IllegalArgumentException. An Instant, OffsetDateTime or
+ * LocalDateTime inside a value fits a schema's timestamp, except in declared records and in a control called by name.
  *
  * <p>A key, header, partition or timestamp applies to all records of the batch. To give each record its own, use
  * {@link #record} or {@link #records}.

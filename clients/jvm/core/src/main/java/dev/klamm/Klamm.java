@@ -196,6 +196,8 @@ public class Klamm extends Controls implements AutoCloseable {
     /**
      * Runs a task that a callback stops instead of an interruption: {@code run(billing::serve, billing::stop)}. The
      * callback also runs if the task has already returned, as in {@code run(streams::start, streams::close)}.
+     * To see a crash of Kafka Streams, the callback must be a method of the KafkaStreams object, or of one that has it
+     * in a field.
      */
     public Application run(Application.Task task, Runnable stop) {
         Objects.requireNonNull(task, "task");
