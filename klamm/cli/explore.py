@@ -24,6 +24,7 @@ _EPILOG: Final = """\
 The command gets the cluster's address in KAFKA_BOOTSTRAP_SERVERS, and in place of {bootstrap_servers}.
 
 Exit status: 0 nothing fails, 1 a finding or gap fails, 2 the application cannot be explored or nothing was judged.
+To pass although nothing was judged, accept `untested everything`. After Ctrl-C, the status is 130.
 
 examples:
   klamm explore --seed orders.toml -- python billing.py

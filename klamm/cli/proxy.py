@@ -52,7 +52,8 @@ With --json, a line has time_ms, connection and event (open, request, answer, cl
 correlation_id, size_bytes, took_ms, errors, topics, groups, records_bytes and fault, and with --show full json.
 
 To replay a session with SASL, pass --command-config, or record PLAIN or OAUTHBEARER with --record-secrets. A replay
-exits with 0 if all responses are equal, 1 if some differ, and 2 if the trace is invalid or the login fails.
+exits with 0 if all responses are equal, 1 if some differ or none could be compared, and 2 if the trace or an option is
+invalid, or the login fails.
 
 examples:
   klamm proxy --listen 127.0.0.1:9192 --to 127.0.0.1:9092
