@@ -25,7 +25,8 @@ from klamm.testing import Cluster
 
 pytestmark = pytest.mark.needs("unshare", "ip", "curl", "jq")
 
-EXCUSES = tomllib.loads(Path(__file__).with_name("excuses.toml").read_text("utf-8")).get("excuse", [])
+_CHANGES = tomllib.loads(Path(__file__).with_name("excuses.toml").read_text("utf-8"))
+EXCUSES, RACES = _CHANGES.get("excuse", []), _CHANGES.get("race", [])
 
 
 def git(*arguments):
@@ -34,18 +35,21 @@ def git(*arguments):
     return done.stdout
 
 
+def changed(page, text, changes):
+    for change in changes:
+        if change["page"] == page:
+            text = text.replace(change["old"], change["new"])
+    return text
+
+
 @cache
 def released(path):
-    return git("show", f"{RELEASES[0]}:{path}")
+    return changed(path, git("show", f"{RELEASES[0]}:{path}"), RACES)
 
 
 def upgraded(page):
     """Return a released page after this version's upgrade steps."""
-    text = released(page)
-    for excuse in EXCUSES:
-        if excuse["page"] == page:
-            text = text.replace(excuse["old"], excuse["new"])
-    return text
+    return changed(page, released(page), EXCUSES)
 
 
 def check(page, extract, run, tmp_path):

@@ -18,11 +18,19 @@ if TYPE_CHECKING:
 
 
 class Subscriber(NamedTuple):
-    """A group, with its lag in each partition that it reads and that has input."""
+    """A group, with its lag in each partition that it reads and that has input.
+
+    `has_left` says that it has had members, and that none is connected now.
+    """
 
     group_id: str
     is_share: bool
     lags: Mapping[TopicPartition, Lag]
+    has_left: bool = False
+
+    def has_given_up(self, produced: Collection[TopicPartition]) -> bool:
+        """Return whether it has stopped amid what others have written, as a test's reader of the output does."""
+        return self.has_left and self.lags.keys().isdisjoint(produced) and any(lag.total for lag in self.lags.values())
 
 
 class InputFacts(NamedTuple):
@@ -75,16 +83,18 @@ def judge_commits(facts: InputFacts) -> str:
     reads = facts.reads
     if not facts.firsts:
         return "the test has given its application no input"
-    for group_id, is_share, lags in facts.subscribers:
+    for group_id, is_share, lags, _ in facts.subscribers:
         if behind := [key for key, lag in lags.items() if lag.total]:
             positions = {key: lags[key].position for key in behind}
             reasons = explanations(lags, reads.maybe_of_group(group_id).reaching(positions), is_share=is_share)
+            if facts.produced and lags.keys().isdisjoint(facts.produced):
+                reasons.append("if that is the test's own consumer, close it first")
             return "; ".join([f"group {group_id} has not committed the input in {partition_names(behind)}", *reasons])
     # One group may have passed a record on to another, whose lag had been read before.
     if grown := [key for key in facts.grown if any(key[0] in dict(each.lags.keys()) for each in facts.subscribers)]:
         return f"there is still new input in {partition_names(grown)}"
     recent, firsts = reads.since(facts.since_s), facts.firsts
-    for group_id, is_share, lags in facts.subscribers:
+    for group_id, is_share, lags, _ in facts.subscribers:
         # A group has no lag behind aborted records either. A share group's stored offset can be out of date.
         passed = {key: firsts[key] for key, lag in lags.items() if is_share or (lag.offset or 0) > firsts[key]}
         if passed and (not reads.is_complete or recent.maybe_of_group(group_id).reaching(passed)):
@@ -105,7 +115,7 @@ def judge_remains(facts: InputFacts) -> Iterator[Finding]:
     # An application's listeners do not all start at once.
     if unread := undelivered(facts.own, reads).difference(*(each.lags for each in facts.subscribers)):
         yield Finding(Kind.UNREAD_INPUT, f"nobody has read the input in {partition_names(unread)}")
-    for group_id, _, lags in facts.subscribers if reads.is_complete else ():
+    for group_id, _, lags, _ in facts.subscribers if reads.is_complete else ():
         skipped = {key for key in lags if key in facts.own}.difference(
             each.partition
             for each in reads.maybe_of_group(group_id).deliveries

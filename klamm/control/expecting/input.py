@@ -37,7 +37,7 @@ async def input_facts(call: ControlCall, topic: str) -> InputFacts:
     ends = {key: end for key, end in (await call.run_on_any_broker(log_ends)).items() if key.topic not in omitted}
     firsts = {key.partition: starts.get(key, 0) for key, end in ends.items() if end > starts.get(key, 0)}
     firsts |= {partition: offsets.start for partition, offsets in produced.items()}  # also a shared fixture's
-    subscribers = await _subscribers(call, firsts)
+    subscribers = [each for each in await _subscribers(call, firsts) if not each.has_given_up(produced)]
     if not subscribers and not produced and (seed := call.cluster.seed) is not None:
         # Declared records are the input only if there is no other. Otherwise they are reference data.
         declared = {key.partition: 0 for key, end in ends.items() if end and seed.records.get(key.topic)}
@@ -85,12 +85,14 @@ def _subscriber(
     """
     committed = yield from context.run(groups.committed_offsets(group_id, listed.type, firsts))
     topics = {name for (name, index), each in committed.items() if each.offset > firsts.get((name, index), each.offset)}
+    has_left = bool(listed.protocol_type)  # a group of consumers that assign their partitions has none
     if listed.state != "Empty":
         group = yield from context.run(groups.describe_group(group_id, [listed.type]))
         if len(disconnected(context, group)) < len(group.members):
+            has_left = False
             topics.update(name for name, _ in (yield from subscribed(context, group_id)))
             if group.state != "Stable":  # a classic group has no subscription while it rebalances
                 topics.update((yield from former_topics(context, group_id)))
     partitions = {(name, index) for name, index in firsts if name in topics}
     lags = (yield from group_lags(context, group_id, partitions, 0)) if partitions else {}
-    return Subscriber(group_id, listed.type == groups.SHARE, lags)
+    return Subscriber(group_id, listed.type == groups.SHARE, lags, has_left)

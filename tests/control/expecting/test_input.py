@@ -222,6 +222,48 @@ def test_another_group_with_the_same_client_id_is_no_evidence_for_a_wait(cluster
             cluster.wait(group="billing", lag=0, timeout=0.05)
 
 
+@pytest.mark.parametrize("protocol", ["classic", "consumer"])
+def test_the_tests_own_reader_counts_only_while_it_is_open(cluster, protocol):
+    cluster.produce("orders", values=["tea", "coffee"], partition=0)
+    stage = Stage(cluster, "manual")
+    stage.gate.set()
+    with cluster.run(stage.run, stop_warnings=False):
+        cluster.wait(group="billing", lag=0, timeout=60)
+        config = cluster.client_config | QUICK | {"group.id": "reader", "group.protocol": protocol}
+        with closing(Consumer(config)) as reader:
+            reader.subscribe(["changelog"])
+            reader.commit(reader.poll(60), asynchronous=False)
+            with pytest.raises(ExpectationError, match="the test's own consumer, close it first"):
+                cluster.expect("orders-dlq", [], timeout=0.5)
+        assert cluster.expect("orders-dlq", [], timeout=60) == []
+
+
+@pytest.mark.parametrize("is_produced", [False, True])
+def test_an_application_that_has_stopped_amid_its_input_is_no_evidence(cluster, is_produced):
+    if is_produced:
+        cluster.produce("orders", values=["tea", "coffee"], partition=0)
+    else:
+        produce(cluster, "orders", "tea", "coffee")
+    with closing(Consumer(cluster.client_config | QUICK | {"group.id": "billing"})) as consumer:
+        consumer.subscribe(["orders"])
+        consumer.commit(consumer.poll(60), asynchronous=False)
+    with pytest.raises(ExpectationError, match="committed the input in orders-0"):
+        cluster.expect("orders-dlq", [], timeout=0.5)
+
+
+def test_a_second_stage_that_assigns_its_partitions_is_waited_for(cluster):
+    cluster.produce("orders", values=["tea", "coffee"], partition=0)
+    stage = Stage(cluster, "manual")
+    stage.gate.set()
+    with cluster.run(stage.run, stop_warnings=False):
+        cluster.wait(group="billing", lag=0, timeout=60)
+        with closing(Consumer(cluster.client_config | QUICK | {"group.id": "second"})) as second:
+            second.assign([TopicPartition("changelog", 0, 0)])
+            second.commit(second.poll(60), asynchronous=False)
+            with pytest.raises(ExpectationError, match="second has not committed"):
+                cluster.expect("orders-dlq", [], timeout=0.5)
+
+
 def test_a_crash_ends_it(cluster):
     def crash():
         raise KeyError("price")
