@@ -46,6 +46,7 @@ class Kind(Enum):
     # Checks of a test
     MISTYPED_TOPIC = _STOPS, "A checked topic is missing or empty, and the test evidently means another."
     UNREAD_INPUT = _STOPS, "Nobody has read the test's input. The control keeps waiting for that."
+    UNREAD_TOPIC = _WARNS, "`expect` has passed, but nobody has read one of the topics that the test has written."
     SKIPPED_INPUT = _STOPS, "A group has no lag only because it has started after the test's input."
     HIDDEN_RECORDS = _STOPS, "Committed records lie behind an open transaction. The control keeps waiting for them."
     LATE_RECORD = _STOPS, "A record has arrived after `expect`, or provably too late for `max_records` to count it."

@@ -112,9 +112,10 @@ def judge_remains(facts: InputFacts) -> Iterator[Finding]:
     # Spring gives each retry topic a group of its own, which can join long after the first one.
     if unread := set(facts.retries).difference(*(each.lags for each in facts.subscribers)):
         yield Finding(Kind.UNREAD_INPUT, f"no group reads the retries in {partition_names(unread)} yet")
-    # An application's listeners do not all start at once.
+    # This may be reference data that the application does not need, or input for a listener that is still starting.
     if unread := undelivered(facts.own, reads).difference(*(each.lags for each in facts.subscribers)):
-        yield Finding(Kind.UNREAD_INPUT, f"nobody has read the input in {partition_names(unread)}")
+        text = f"expect: nobody has read {partition_names(unread)}. If a group should, call wait(group=...) first"
+        yield Finding(Kind.UNREAD_TOPIC, text)
     for group_id, _, lags, _ in facts.subscribers if reads.is_complete else ():
         skipped = {key for key in lags if key in facts.own}.difference(
             each.partition

@@ -97,7 +97,11 @@ async def _commit_gap(call: ControlCall, topic: str) -> str:
             watch_share_group(call, each.group_id, each.lags)
     if gap := judge_commits(facts):
         return f"{gap}. {_WAY_OUT}"
-    return next((in_test(each) for each in judge_remains(facts) if each.kind not in call.allowed), "")
+    remains = [each for each in judge_remains(facts) if each.kind not in call.allowed]
+    if stopping := [each for each in remains if each.kind.stops]:
+        return in_test(stopping[0])
+    call.findings += remains
+    return ""
 
 
 async def _delivery_gap(call: ControlCall, topic: str) -> str:

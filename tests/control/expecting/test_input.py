@@ -6,8 +6,10 @@ from contextlib import closing
 import pytest
 from confluent_kafka import Consumer, ShareConsumer, TopicPartition
 
+from klamm.findings import Kind
 from klamm.testing import Cluster, ExpectationError
 from tests.control.members import member, produce, producer_of
+from tests.finding_kinds import finds
 
 QUICK = {"fetch.wait.max.ms": 10, "auto.offset.reset": "earliest", "enable.auto.commit": False, "log_level": 0}
 STYLES = {
@@ -150,13 +152,13 @@ def test_an_offset_that_the_test_has_set_is_no_evidence(cluster):
     assert is_waiting(cluster, "group billing has skipped input")
 
 
-def test_each_topic_that_the_test_has_written_needs_a_reader(cluster):
+def test_a_topic_without_a_reader_only_warns_beside_committed_input(cluster):
     cluster.produce("prices", "350")
     cluster.produce("orders", "poison", partition=0)
     with member(cluster, "pricing", "prices"):
         cluster.wait(group="pricing", lag=0, timeout=60)
-        assert is_waiting(cluster, "nobody has read the input in orders-0")
-        assert cluster.expect("orders-dlq", [], allow=["unread-input"]) == []
+        with finds(Kind.UNREAD_TOPIC, "nobody has read orders-0"):
+            assert cluster.expect("orders-dlq", [], timeout=60) == []
 
 
 def test_a_skipped_record_is_not_dealt_with(cluster):
