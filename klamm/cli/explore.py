@@ -22,6 +22,7 @@ from klamm.system.plain_text import plain
 
 _EPILOG: Final = """\
 The command gets the cluster's address in KAFKA_BOOTSTRAP_SERVERS, and in place of {bootstrap_servers}.
+With --port, a fault that needs a second and a third broker also uses the next two ports.
 
 Exit status: 0 nothing fails, 1 a finding or gap fails, 2 the application cannot be explored or nothing was judged.
 To pass although nothing was judged, accept `untested everything`. After Ctrl-C, the status is 130.

@@ -67,7 +67,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--replication-factor", type=_count, metavar="N", help="replicas per partition (default: unchanged)")
     add("--timeout", type=seconds, default=900.0, metavar="SECONDS",
         help="give up after this time without progress (default: 900)")  # fmt: skip
-    add("--json", action="store_true", help="print one JSON object for each event, with step, event and text")
+    add("--json", action="store_true", help="print one JSON object for each event, with step, text and event "
+        "(begin, files, waiting, progress, end, stopped or done)")  # fmt: skip
     new_node_options.add_arguments(parser)
 
 

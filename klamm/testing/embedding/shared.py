@@ -1,7 +1,8 @@
 """`klamm embed --shared`: starts and stops independent clusters in one process, on request.
 
 The main thread only reads requests. Each cluster has a thread that waits for its startup and shutdown, so a slow
-cluster delays no other. The manual's page on other languages describes the messages.
+cluster delays no other. Stopping a cluster that is still starting cancels its startup, and both requests then get one
+error together. docs/reference/packages.md describes the messages.
 """
 
 from __future__ import annotations
