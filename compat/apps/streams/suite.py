@@ -22,23 +22,15 @@ _JVM = (
 )
 
 
-def _run(guarantee: str, protocol: str, bootstrap: str, name: str) -> Outcomes:
+def word_count(*arguments: str) -> list[str]:
+    """Build the application, and return its command."""
     classpath = kafka_jars.classpath(JARS, compiled("WordCount", JARS, HERE / "src"))
+    return [kafka_jars.program("java"), *_JVM, "-cp", classpath, "WordCount", *arguments]
+
+
+def _run(guarantee: str, protocol: str, bootstrap: str, name: str) -> Outcomes:
     with tempfile.TemporaryDirectory(prefix="compat-streams-") as folder:
-        return steps_of(
-            [
-                kafka_jars.program("java"),
-                *_JVM,
-                "-cp",
-                classpath,
-                "WordCount",
-                bootstrap,
-                name,
-                folder,
-                guarantee,
-                protocol,
-            ]
-        )
+        return steps_of(word_count(bootstrap, name, folder, guarantee, protocol))
 
 
 SCRIPTS = [

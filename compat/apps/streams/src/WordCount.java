@@ -45,7 +45,7 @@ import org.apache.kafka.streams.state.QueryableStoreTypes;
  * Counts words with Kafka Streams, over restarts with and without its local state; one line of JSON a step.
  *
  * <p>Arguments: bootstrap servers, a name nobody else uses, a folder for local state, the processing guarantee, the
- * group protocol.
+ * group protocol. With the further argument --serve, it only runs the application, for a test that has the input.
  */
 public final class WordCount {
     private static final List<String> FIRST = Arrays.asList("the quick brown fox", "jumps over the lazy dog", "the end");
@@ -76,6 +76,12 @@ public final class WordCount {
         folder = arguments[2];
         guarantee = arguments[3];
         protocol = arguments[4];
+        if (Arrays.asList(arguments).contains("--serve")) {
+            KafkaStreams streams = streams();
+            Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
+            streams.start();
+            return;
+        }
         try (Admin admin = Admin.create(settings())) {
             admin.createTopics(Arrays.asList(new NewTopic(name + "-lines", 2, (short) 1), new NewTopic(name + "-counts", 2, (short) 1),
                 new NewTopic(name + "-windows", 1, (short) 1))).all().get();
