@@ -18,6 +18,7 @@ from klamm.control.tracking.log_ends import current_ends
 from klamm.findings import Kind, in_test
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.reply import Reply
+from klamm.system.real_time import monotonic
 
 if TYPE_CHECKING:
     from klamm.control import results
@@ -61,6 +62,7 @@ async def end_setup(call: ControlCall) -> None:
     grown = {log: end for log, end in (await current_ends(call)).items() if end > call.scope.starts.get(log, 0)}
     for test in call.cluster.scopes.tests:
         test.starts = {**test.starts, **grown}
+        test.set_up_s |= {log.topic: monotonic() for log in grown}
 
 
 async def allow_in_scope(call: ControlCall) -> results.ScopeId:

@@ -76,6 +76,8 @@ class Scope:
         """Where each log ended when the scope began, or in the snapshot that has been restored since."""
         self.reads_since_s = 0.0
         """When the last test before it ended. What clients were sent earlier is no evidence."""
+        self.set_up_s: dict[str, float] = {}
+        """When a shared fixture's setup that has written to each topic has ended, on the same clock."""
         self.foreign_topics: set[str] = set()
         """The topics to which other tests have produced while this one was running."""
         self.checks: dict[object, AbsenceCheck] = {}
@@ -100,7 +102,7 @@ class Scope:
     def clear(self) -> None:
         """Forget all that refers to records."""
         self.starts = {}
-        for facts in self.checks, self.share_groups, self.inputs, self.foreign_topics:
+        for facts in self.checks, self.share_groups, self.inputs, self.set_up_s, self.foreign_topics:
             facts.clear()
 
     def is_within(self, other: Scope) -> bool:

@@ -42,7 +42,7 @@ class InputFacts(NamedTuple):
     - `retries` has those of these partitions that are in retry topics, unless the test has used their topic itself.
     - `grown` has the partitions that have got records while these facts were collected.
     - `own` is `produced` without what the test's fixtures have written.
-    - A delivery before `since_s` was for an earlier test.
+    - A delivery before `since_s` was for an earlier test, or for a setup that has written to the expected topic.
     - `sought_groups` has the groups that the test has moved with `seek`.
     """
 

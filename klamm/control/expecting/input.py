@@ -52,9 +52,9 @@ async def input_facts(call: ControlCall, topic: str) -> InputFacts:
     ]
     own = {key: offsets for key, offsets in scope.inputs.items() if key in produced}
     reads = await reads_of(call.cluster)
-    return InputFacts(
-        produced, firsts, subscribers, reads, retries, grown, own, scope.reads_since_s, ledger.sought_groups
-    )
+    # The topic's records from a shared fixture's setup do not count, so neither does the input that has caused them.
+    since_s = scope.set_up_s.get(topic, scope.reads_since_s)
+    return InputFacts(produced, firsts, subscribers, reads, retries, grown, own, since_s, ledger.sought_groups)
 
 
 async def _subscribers(call: ControlCall, firsts: Mapping[TopicPartition, int]) -> list[Subscriber]:

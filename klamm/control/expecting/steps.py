@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.client.completeness import partition_names
@@ -43,19 +44,22 @@ _WAY_OUT: Final = 'If that is intended, pass during, such as "1s", to watch the 
 async def expect(
     call: ControlCall, *, topic: str, records: Sequence[Mapping[str, Any]], during: int | None, only_waits: bool = False
 ) -> list[DecodedRecord]:
-    """Assert the records. With `only_waits`, wait for as many, because `klamm explore` judges them by itself."""
+    """Assert the records. With `only_waits`, accept any, because `klamm explore` judges them by itself.
+
+    It still waits for the input then, because the test's next input may depend on that.
+    """
     if reason := invalid_name_reason(topic):
         raise ControlError(BAD_ARGUMENT, f"expect needs the name of one topic. {reason}")
     output = Output(call, topic, [_ANY_RECORD] * len(records) if only_waits else records)
+    read = partial(_read_if_incomplete if only_waits else _read, output)
     try:
-        if only_waits:
-            await call.retry(lambda: _check_count(output, output.read))
-            return output.records[: len(records)]
-        await call.retry(lambda: _check_count(output, lambda: _read(output)))
+        await call.retry(lambda: _check_count(output, read))
         if not during:
-            await call.retry(lambda: _check_input(call, output))
+            await call.retry(lambda: _check_input(call, output, read))
         else:
-            await hold(call, during, lambda _: _read(output))
+            await hold(call, during, lambda _: read())
+        if only_waits:
+            return output.records[: len(records)]
         await _await_transactions(call, output)
     except TimeoutError:
         raise await _timeout(call, output) from None
@@ -74,6 +78,11 @@ async def _read(output: Output) -> None:
         raise _failure(UNEXPECTED, output, f"topic {output.topic} has {_PROBLEMS[problem]}", "expect: ")
 
 
+async def _read_if_incomplete(output: Output) -> None:
+    if len(output.records) < len(output.expected):
+        await output.read()
+
+
 async def _check_count(output: Output, read: Callable[[], Awaitable[None]]) -> None:
     await read()
     if (count := len(output.records)) < len(output.expected):
@@ -84,9 +93,9 @@ async def _check_count(output: Output, read: Callable[[], Awaitable[None]]) -> N
         raise NotYet(reason if topic_id else f"topic {output.topic} does not exist")
 
 
-async def _check_input(call: ControlCall, output: Output) -> None:
+async def _check_input(call: ControlCall, output: Output, read: Callable[[], Awaitable[None]]) -> None:
     if gap := await (_delivery_gap if output.expected else _commit_gap)(call, output.topic):
-        await _read(output)
+        await read()
         raise NotYet(gap)
 
 

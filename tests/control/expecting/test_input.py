@@ -214,6 +214,37 @@ def test_what_an_earlier_test_has_read_is_no_evidence():
                 cluster.control("wait", group="billing", lag=0, timeout=0.05, **second)
 
 
+@pytest.fixture(scope="class")
+def processed():
+    with Cluster(topics=["orders", "orders-dlq", "refunds-dlq"]) as cluster:
+        cluster.produce("orders", "poison")
+        stage = Stage(cluster, "manual", target="orders-dlq")
+        stage.gate.set()
+        with cluster.run(stage.run):
+            cluster.wait(group="billing", lag=0, timeout=60)
+            yield cluster
+
+
+def test_a_shared_fixtures_input_is_no_evidence_for_a_topic_that_it_has_filled(processed):
+    assert processed.expect("refunds-dlq", [], timeout=60) == []
+    with pytest.raises(ExpectationError, match="has read the input in orders-0 before this test"):
+        processed.expect("orders-dlq", [], timeout=0.5)
+    processed.produce("orders", "more poison")
+    processed.expect("orders-dlq", [{"value": "more poison"}], timeout=60)
+
+
+def test_an_explored_test_waits_for_the_commit_whatever_the_topic_has(cluster):
+    produce(cluster, "orders-dlq", "a duplicate")
+    cluster.produce("orders", "tea")
+    stage, arguments = Stage(cluster, "manual"), {"topic": "orders-dlq", "records": [], "only_waits": True}
+    with cluster.run(stage.run):
+        assert stage.has_record.wait(60)
+        with pytest.raises(ExpectationError, match="billing has not committed"):
+            cluster.control("expect", timeout=0.5, **arguments)
+        stage.gate.set()
+        assert cluster.control("expect", timeout=60, **arguments) == []
+
+
 def test_another_group_with_the_same_client_id_is_no_evidence_for_a_wait(cluster):
     with member(cluster, "billing", "changelog"), member(cluster, "audit", "orders-retry"):
         cluster.wait(group="billing", timeout=60)
