@@ -103,7 +103,9 @@ def judge_commits(facts: InputFacts) -> str:
         return _without_evidence(facts, facts.subscribers[0])
     if reads.is_complete and not reads.reaching(facts.firsts):
         return _nobody_has_read(facts, facts.produced or facts.firsts)
-    return f"no group has committed the input in {partition_names(facts.produced or facts.firsts)}"
+    text = f"no group has committed the input in {partition_names(facts.produced or facts.firsts)}"
+    unread = undelivered(facts.produced, reads)
+    return f"{text}, and nobody has read {partition_names(unread)}" if unread else text
 
 
 def judge_remains(facts: InputFacts) -> Iterator[Finding]:

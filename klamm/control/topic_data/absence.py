@@ -136,8 +136,9 @@ async def _is_done(step: Awaitable[None], limit_s: float) -> bool:
 
 
 async def _repeat(call: ControlCall, check: AbsenceCheck) -> None:
-    if not check.topic_id and not await partitions_anywhere(call, [check.topic]):
-        await find_mistyped_topic(call, check.topic)
+    if not await partitions_anywhere(call, [check.topic]):
+        if not check.topic_id:  # otherwise the test has cleaned up
+            await find_mistyped_topic(call, check.topic)
         return
     is_unchanged = await call.run_on_any_broker(_has_same_ends, check.positions)
     if not (arrived := [] if is_unchanged else await _arrived_since(call, check)):

@@ -7,10 +7,11 @@ from urllib.error import HTTPError
 from urllib.request import urlopen
 
 import pytest
+from confluent_kafka.admin import AdminClient
 
 from klamm.cli.main import main
 from klamm.findings import Kind
-from klamm.testing import Cluster, ControlError, ExpectationError
+from klamm.testing import Cluster, ControlError, ExpectationError, KlammWarning
 from tests.control.members import member, produce, producer_of
 from tests.finding_kinds import stops
 
@@ -234,6 +235,15 @@ def test_allow_reaches_the_end_of_a_scope(cluster, place):
     produce(cluster, "invoices", "tea")
     findings = post(cluster, "end_scope", scope=scope)["findings"]
     assert [(each["kind"], each["stops"]) for each in findings] == [("late-record", True)] * (place == "nowhere")
+
+
+def test_a_test_may_delete_the_topic_with_its_own_client(cluster, recwarn):
+    produce(cluster, "invoices", "tea")
+    cluster.expect("invoices", [{}])
+    admin = AdminClient(cluster.client_config)
+    admin.delete_topics(["invoices"])["invoices"].result(60)
+    cluster.stop()
+    assert not [each.message for each in recwarn if each.category is KlammWarning]
 
 
 # -- the input --

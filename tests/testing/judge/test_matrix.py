@@ -13,7 +13,7 @@ REASONS = {
     "duplicate": "but topic invoices has 2|returned too early|more often than expected|1 more record after",
     "no invoice": "has 0 of 1 (committed|expected) records",
     "refund": '"type": "refund"|the test\'s assertion',
-    "reads another topic": "nobody has read|reads the empty topic|has 0 of 1 committed records",
+    "reads another topic": "nobody has read|reads the empty topic|has 0 of 1 |a lag of 1, in orders-0",
     "starts at latest": "set auto.offset.reset to earliest|has started after these records|has 0 of 1 expected",
     "ends": "timed out",
     "always fails": "delivery attempts",
