@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from klamm.schemas.files.loading import LoadedSchema
 
 _FORM: Final = "NAME[:PARTITIONS[:REPLICAS[:CLEANUP_POLICY]]], such as orders:6"
+_NO_OBJECTS: Final = frozenset({type(None), str, bytes})
+"""The usual types of keys and values that are no objects. Asking `Mapping` about them is slow."""
 _GROUP_TYPES: Final = ("classic", "consumer", "share", "streams")
 _TYPE_BY_PREFIX: Final = {"consumer": "consumer", "share": "share", "errors": "share", "streams": "streams"}
 """The group type that uses a setting, by the first word of its name. "errors" is for a dead-letter topic."""
@@ -81,9 +83,10 @@ def implied_schema_parts(fields: Mapping[str, Any]) -> list[str]:
     return [
         part
         for part in ("key", "value")
-        if isinstance(data := fields.get(part), Mapping | list | tuple)
+        if type(data := fields.get(part)) not in _NO_OBJECTS
         and f"{part}_schema" not in fields
-        and not (isinstance(data, Mapping) and data.keys() == {"base64"})
+        and isinstance(data, (dict, list, tuple, Mapping))
+        and not (len(data) == 1 and isinstance(data, Mapping) and "base64" in data)
     ]
 
 

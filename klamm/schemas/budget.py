@@ -21,6 +21,10 @@ CHARACTERS_PER_ITEM: Final = 64
 
 Strings are charged by length, because long names and defaults from the schema can be repeated in the output.
 """
+_TOO_MUCH: Final = (
+    f"the value has too many items, or its schema needs too many checks: the limit is {ITEMS_FREE:,} and "
+    f"{ITEMS_PER_BYTE} for each byte, at most {ITEMS_MAX:,}"
+)
 
 
 class TooMuchWorkError(ValueError):
@@ -68,15 +72,15 @@ def spend(items: int = 1) -> None:
     meter = _meter.get()
     meter.spent += items
     if meter.spent > meter.limit:
-        raise TooMuchWorkError(
-            f"the value has too many items, or its schema needs too many checks: the limit is {ITEMS_FREE:,} and "
-            f"{ITEMS_PER_BYTE} for each byte, at most {ITEMS_MAX:,}"
-        )
+        raise TooMuchWorkError(_TOO_MUCH)
 
 
-def enter(most: int = LEVELS_MAX) -> None:
-    """Enter a nested value. Raises ValueError beyond `most` levels."""
+def enter(items: int = 0, most: int = LEVELS_MAX) -> None:
+    """Charge `items` like `spend`, and enter a nested value. Raises ValueError beyond `most` levels."""
     meter = _meter.get()
+    meter.spent += items
+    if items and meter.spent > meter.limit:
+        raise TooMuchWorkError(_TOO_MUCH)
     meter.level += 1
     if meter.level > most:
         raise ValueError(f"the value is nested too deeply: the limit is {LEVELS_MAX} levels")

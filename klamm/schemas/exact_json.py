@@ -12,6 +12,7 @@ from collections.abc import Callable
 from decimal import Decimal
 from json.encoder import encode_basestring
 from json.scanner import py_make_scanner  # type: ignore[attr-defined]
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 if TYPE_CHECKING:
@@ -24,6 +25,7 @@ _AT_ONCE_MAX: Final = 400_000
 Parsing this much takes up to 10 ms.
 """
 _SMALL_BYTES: Final = 50_000
+_PIECES_AT_ONCE: Final = 50_000
 _OPENING_BRACE: Final = ord("{")
 _DIGITS_MAX: Final = 4000
 """The maximum number of digits that are converted to an `int`. Python refuses to convert much longer integers."""
@@ -185,32 +187,44 @@ def write_exact(value: Any, space: str = "") -> str:
         _write(value, pieces.append, f",{space}", f":{space}")
     except RecursionError:
         raise ValueError("the JSON is nested too deeply") from None
-    return "".join(["".join(pieces[start : start + 50_000]) for start in range(0, len(pieces), 50_000)])
+    if len(pieces) > _PIECES_AT_ONCE:
+        starts = range(0, len(pieces), _PIECES_AT_ONCE)
+        pieces = ["".join(pieces[start : start + _PIECES_AT_ONCE]) for start in starts]
+    return "".join(pieces)
+
+
+_SCALAR_WRITERS: Final[dict[type, Callable[[Any], str]]] = {
+    str: encode_basestring,
+    int: repr,
+    float: repr,
+    Number: attrgetter("text"),
+    bool: {True: "true", False: "false"}.__getitem__,
+    type(None): {None: "null"}.__getitem__,
+}
 
 
 def _write(value: Any, add: Callable[[str], None], comma: str, colon: str) -> None:
-    if isinstance(value, str):
-        add(encode_basestring(value))
-    elif isinstance(value, dict):
+    if isinstance(value, dict):
         before = "{"
         for name, item in value.items():
-            add(f"{before}{encode_basestring(name)}{colon}")
-            _write(item, add, comma, colon)
+            if writer := _SCALAR_WRITERS.get(type(item)):
+                add(f"{before}{encode_basestring(name)}{colon}{writer(item)}")
+            else:
+                add(f"{before}{encode_basestring(name)}{colon}")
+                _write(item, add, comma, colon)
             before = comma
         add("}" if value else "{}")
-    elif isinstance(value, list | tuple):
+    elif isinstance(value, (list, tuple)):
         before = "["
         for item in value:
             add(before)
             _write(item, add, comma, colon)
             before = comma
         add("]" if value else "[]")
-    elif value is None:
-        add("null")
-    elif isinstance(value, bool):
-        add("true" if value else "false")
+    elif isinstance(value, str):
+        add(encode_basestring(value))
     else:
-        add(repr(value))
+        add(_SCALAR_WRITERS.get(type(value), repr)(value))
 
 
 def json_bytes(text: str) -> bytes:

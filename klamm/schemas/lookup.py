@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -177,6 +177,10 @@ class Schemas:
         """
         self._responses: dict[tuple[str, bytes], tuple[int, Any]] = {}
         self._found: dict[tuple[int, str], Schema] = {}
+        self.chosen_forms: dict[Hashable, Form] = {}
+        """A cache of `record_values.find_form`. It is cleared with the responses that it depends on."""
+        self._last_forms: dict[tuple[str, str], Form] = {}
+        """The form that the last schema id prefix has named, by topic and part. The next one is usually the same."""
         self._guids: dict[object, tuple[int, str]] = {}
         self._fingerprints: dict[tuple[int, str, bool], str] = {}
         self._step_items = 0
@@ -196,6 +200,7 @@ class Schemas:
     def forget_responses(self) -> None:
         """Forget what any registration can change, such as lists and unknown ids. Keep the schemas of known ids."""
         self._responses.clear()
+        self.chosen_forms.clear()
 
     def of_record(self, topic: str, part: str, data: bytes | None, headers: Headers = ()) -> Work[Form | None]:
         """Return the `Form` of a record's key or value, or None if it has no known schema id. Raises ValueError."""
@@ -207,6 +212,8 @@ class Schemas:
                 return self.plain_forms[part]
         if self._registry is None or data is None or not start:
             return None
+        if not header and (last := self._last_forms.get((topic, part))) and data.startswith(last.prefix):
+            return last
         name = read_header(header) if header else read_id(data)
         if name is None:
             return None
@@ -228,7 +235,10 @@ class Schemas:
             indexes, end = _read_indexes(start, end)
         if indexes not in schema.codecs:
             raise ValueError(f"schema {schema.id} has no message {list(indexes)}")
-        return Form(schema, schema.codecs[indexes], b"" if header else start[:end])
+        form = Form(schema, schema.codecs[indexes], b"" if header else start[:end])
+        if not header:
+            self._last_forms[topic, part] = form
+        return form
 
     def with_id(self, schema_id: int, subject: str) -> Work[Schema]:
         """Fetch a schema by id. Raises ValueError.
@@ -248,6 +258,8 @@ class Schemas:
             codecs = yield from self.codecs_of(content, context)
             if len(self._found) >= _CACHED_MAX:
                 self._found.clear()
+                self._last_forms.clear()
+                self.chosen_forms.clear()
             schema = self._found[schema_id, subject] = Schema(schema_id, _kind(content), context, codecs)
         return schema
 
@@ -328,7 +340,7 @@ class Schemas:
             request = Request(method, target, query, {"content-type": "application/json"}, payload)
             response = yield from waited(self._registry(request))
             if len(self._responses) >= _CACHED_MAX:
-                self._responses.clear()
+                self.forget_responses()
             try:
                 self._responses[key] = response.status, json.loads(response.body)
             except ValueError:
@@ -346,7 +358,9 @@ class Schemas:
         event loop, and are converted again on a worker thread if they are too expensive. So `work` may be called twice.
         """
         budget = budget or Budget(size)
-        if self._runtime is None or size > SMALL_BYTES:
+        if self._runtime is None:
+            return budget.run(work)
+        if size > SMALL_BYTES:
             return (yield from self.on_thread(partial(budget.run, work), size))
         if self._step_items >= _STEP_ITEMS:
             self._step_items = 0

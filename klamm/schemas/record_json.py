@@ -44,9 +44,13 @@ SCHEMA_TYPES: Final = {".avsc": "AVRO", ".proto": "PROTOBUF", ".json": "JSON"}
 _OF_SCHEMAS: Final = ("key_schema", "value_schema", "key_fingerprint", "value_fingerprint", "error")
 _FIELDS: Final = ("topic", "partition", "offset", "timestamp", "key", "value", "headers")
 KNOWN_FIELDS: Final = frozenset((*_FIELDS, *_OF_SCHEMAS))
-_SCHEMA_FIELDS: Final = {f"{part}_schema": part for part in PARTS}
+SCHEMA_FIELDS: Final = {f"{part}_schema": part for part in PARTS}
+_AS_PARSED: Final = frozenset(
+    {type(None), str, int, bool, Number, FromDecimal, FromObject, ObjectWithBytes, ListWithBytes}
+)
+"""The types that a parsed line has too, and that need no conversion."""
 _BINARY_NUMBER_BYTES: Final = (2, 4, 8)
-_RECENT_SECONDS: Final = range(10**9, 4 * 10**9)
+RECENT_SECONDS: Final = range(10**9, 4 * 10**9)
 """The years 2001 to 2096 in seconds. As milliseconds, they are five weeks of 1970, which a test hardly means."""
 
 
@@ -133,14 +137,15 @@ def from_python(fields: Mapping[str, Any], *, is_filter: bool = False) -> dict[s
     """
     row = dict(fields)
     try:
-        for part in row.keys() & PARTS:
-            has_schema = row.get(f"{part}_schema") not in (None, "none")
-            row[part] = _shown_data(row[part], part, allows_bytes=has_schema or is_filter)
-        if isinstance(headers := row.get("headers"), Mapping | list | tuple):
+        for field, part in SCHEMA_FIELDS.items():
+            if part in row:
+                has_schema = row.get(field) not in (None, "none")
+                row[part] = _shown_data(row[part], part, allows_bytes=has_schema or is_filter)
+        if "headers" in row and isinstance(headers := row["headers"], Mapping | list | tuple):
             row["headers"] = [_header(each) for each in (headers.items() if isinstance(headers, Mapping) else headers)]
     except RecursionError:
         raise ValueError("the JSON is nested too deeply, or contains itself") from None
-    if isinstance(row.get("timestamp"), str | datetime):
+    if isinstance(row.get("timestamp"), (str, datetime)):
         row["timestamp"] = time_ms(row["timestamp"])
     return row
 
@@ -161,7 +166,7 @@ def doubt_about_unit(name: str, value: object) -> str:
     It is not refused, because a test may use any number as a timestamp.
     """
     number = int(value) if isinstance(value, str) and re.fullmatch("[0-9]{1,19}", value) else value
-    if type(number) is not int or number not in _RECENT_SECONDS:
+    if type(number) is not int or number not in RECENT_SECONDS:
         return ""
     return f"{name} takes milliseconds since the epoch, but {number} looks like seconds; multiply it by 1000"
 
@@ -174,9 +179,9 @@ def _header(header: Any) -> Any:
 
 
 def _shown_data(data: object, place: str, *, allows_bytes: bool = False) -> Any:
-    if isinstance(data, bytes | bytearray | memoryview):
+    if isinstance(data, (bytes, bytearray, memoryview)):
         return bytes(data)
-    if isinstance(data, list | tuple) and data and isinstance(data[0], bytes) and not allows_bytes:
+    if isinstance(data, (list, tuple)) and data and isinstance(data[0], bytes) and not allows_bytes:
         raise ValueError(
             f"{place} contains {data[0]!r:.80}, which JSON cannot express; for several records, use values"
         )
@@ -184,17 +189,21 @@ def _shown_data(data: object, place: str, *, allows_bytes: bool = False) -> Any:
 
 
 def _json_value(value: object, place: str, allows_bytes: bool) -> Any:
-    if value is None or type(value) in (str, int, bool, Number, FromDecimal, FromObject):
+    if type(value) in _AS_PARSED:
         return value
-    if isinstance(value, ObjectWithBytes | ListWithBytes):  # these come from parsed JSON
-        return value
-    if isinstance(value, Mapping):
-        if wrong := [name for name in value if not isinstance(name, str)]:
-            raise ValueError(f"{place} has the field name {wrong[0]!r:.80}, but JSON needs strings")
-        return {name: _json_value(item, place, allows_bytes) for name, item in value.items()}
-    if isinstance(value, list | tuple):
-        items = [_json_value(item, place, allows_bytes) for item in value]
-        return FromTuple(items) if isinstance(value, tuple | FromTuple) else items
+    if type(value) is float and math.isfinite(value):
+        return Number(repr(value))
+    if isinstance(value, (list, tuple)):
+        items = [item if type(item) in _AS_PARSED else _json_value(item, place, allows_bytes) for item in value]
+        return FromTuple(items) if isinstance(value, (tuple, FromTuple)) else items
+    if isinstance(value, (dict, Mapping)):  # the check for a dict is much faster
+        for name in value:
+            if not isinstance(name, str):
+                raise ValueError(f"{place} has the field name {name!r:.80}, but JSON needs strings")
+        return {
+            name: item if type(item) in _AS_PARSED else _json_value(item, place, allows_bytes)
+            for name, item in value.items()
+        }
     if isinstance(value, Decimal):
         return FromDecimal(str(value))
     if isinstance(value, str | int | float):  # also enums
@@ -228,17 +237,21 @@ def from_object(row: Any) -> NewRecord:
     """
     if not isinstance(row, dict) or "value" not in row or not KNOWN_FIELDS.issuperset(row):
         raise ValueError(f'expected an object with "value", and no other fields than {", ".join(_FIELDS)}')
-    for field, part in _SCHEMA_FIELDS.items():
+    for field, part in SCHEMA_FIELDS.items():
         if row.get(field) not in (None, "none"):
             raise ValueError(f'"{field}" needs --registry, or for Protobuf without a schema id --{part}-proto')
-    headers = row.get("headers") or []
+    headers = _header_pairs(row["headers"]) if row.get("headers") else ()
+    partition = _number(row, "partition", 0, 1 << 31) if "partition" in row else None
+    timestamp = _timestamp(row) if "timestamp" in row else None
+    return NewRecord(partition, as_bytes(row.get("key")), as_bytes(row["value"]), headers, timestamp)
+
+
+def _header_pairs(headers: Any) -> Headers:
     if isinstance(headers, dict):
         headers = [{"name": name, "value": value} for name, value in headers.items()]
     if not isinstance(headers, list) or not all(map(_is_header, headers)):
         raise ValueError('"headers" must be a list of objects with "name" and "value"')
-    pairs = tuple([(header["name"].encode().decode(), as_bytes(header["value"])) for header in headers])
-    partition, timestamp = _number(row, "partition", 0, 1 << 31), _timestamp(row)
-    return NewRecord(partition, as_bytes(row.get("key")), as_bytes(row["value"]), pairs, timestamp)
+    return tuple([(header["name"].encode().decode(), as_bytes(header["value"])) for header in headers])
 
 
 def _timestamp(row: dict[str, Any]) -> int | None:

@@ -15,7 +15,7 @@ from klamm.schemas.exact_json import json_bytes, write_exact
 from klamm.schemas.fingerprints import Fingerprint, fingerprint_field
 from klamm.schemas.lookup import NO_ID, Form, NoSchemaError, Schemas
 from klamm.schemas.record_json import (
-    PARTS,
+    SCHEMA_FIELDS,
     DecodedRecord,
     as_base64,
     as_bytes,
@@ -52,6 +52,9 @@ class Decoded(NamedTuple):
     error: str | None = None
 
 
+_NULL: Final = Decoded(None)
+
+
 def decode_record(
     schemas: Schemas,
     topic: str,
@@ -63,15 +66,20 @@ def decode_record(
     headers: Headers,
 ) -> Work[DecodedRecord]:
     """Deserialize a record's key and value. Raises NoSchemaError if the registry fails or rejects the request."""
-    keyed = yield from decode(schemas, topic, "key", key, headers)
-    valued = yield from decode(schemas, topic, "value", value, headers)
-    error = "; ".join(filter(None, (keyed.error, valued.error))) or None
+    keyed = _NULL if key is None else (yield from decode(schemas, topic, "key", key, headers))
+    valued = _NULL if value is None else (yield from decode(schemas, topic, "value", value, headers))
+    error = f"{keyed.error}; {valued.error}" if keyed.error and valued.error else keyed.error or valued.error
     contents = keyed.content, valued.content
     return DecodedRecord(topic, partition, offset, timestamp, *contents, headers, keyed.schema, valued.schema, error)
 
 
-def decode(schemas: Schemas, topic: str, part: str, data: bytes | None, headers: Headers) -> Work[Decoded]:
-    """Deserialize one part of a record, "key" or "value". Raises NoSchemaError like `decode_record`."""
+def decode(
+    schemas: Schemas, topic: str, part: str, data: bytes | None, headers: Headers, *, is_lossless: bool = True
+) -> Work[Decoded]:
+    """Deserialize one part of a record, "key" or "value". Raises NoSchemaError like `decode_record`.
+
+    With `is_lossless`, the result's `schema` has the original bytes if serializing the content would give other ones.
+    """
     try:
         form = yield from schemas.of_record(topic, part, data, headers)
         if form is None or data is None:
@@ -86,11 +94,11 @@ def decode(schemas: Schemas, topic: str, part: str, data: bytes | None, headers:
         schema["context"] = form.schema.context.strip(":")
     if form.schema.kind == "PROTOBUF":
         schema["message"] = form.codec.name
-    # Include the original bytes unless the value round-trips: it can have several encodings, or unknown Protobuf
-    # fields.
-    with suppress(ValueError):
-        if (yield from schemas.convert(lambda: form.write(content), len(data))) == data:
+    try:  # a value can have several encodings, or unknown Protobuf fields
+        if not is_lossless or (yield from schemas.convert(lambda: form.write(content), len(data))) == data:
             return Decoded(content, schema)
+    except ValueError:
+        pass
     return Decoded(content, schema | {"base64": as_base64(data)})
 
 
@@ -178,6 +186,11 @@ def find_form(schemas: Schemas, topic: str, part: str, choice: Mapping[str, Any]
 
     The default is the latest version of the topic's key or value subject.
     """
+    key = topic, part, *choice.items()
+    if "base64" in choice:  # it differs for each record, and selects nothing
+        key = topic, part, *(item for item in choice.items() if item[0] != "base64")
+    if form := schemas.chosen_forms.get(key):
+        return form
     subject = choice.get("subject", f"{topic}-{part}")
     if not subject:
         raise ValueError("the subject is empty")
@@ -189,7 +202,8 @@ def find_form(schemas: Schemas, topic: str, part: str, choice: Mapping[str, Any]
     message = choice.get("message", "")
     if message and schema.kind != "PROTOBUF":
         raise ValueError(f"schema {schema.id} is not Protobuf, so it has no message {message}")
-    return schema.form(message)
+    form = schemas.chosen_forms[key] = schema.form(message)
+    return form
 
 
 def encode(
@@ -203,14 +217,19 @@ def encode(
     Give `doubts` for a record that a test has passed. It is then serialized by `Codec.write_passed`, whose doubts are
     added to the list.
     """
-    fields = {f"{part}_schema" for part in PARTS}
     if not isinstance(row, dict):
         return from_object(row)
-    chosen = {part: choice for part in PARTS if (choice := choice_in(row, part)) is not None}
-    now_plain = [part for part in chosen if part in forms and forms[part] is None]
-    chosen |= {part: {} for part in forms if f"{part}_schema" not in row and row.get(part) is not None}
-    chosen = {part: choice for part, choice in chosen.items() if forms.get(part, True) is not None and part in row}
-    record = from_object({name: None if name in chosen or name in fields else value for name, value in row.items()})
+    chosen, now_plain, rest = {}, [], row.copy()
+    for field, part in SCHEMA_FIELDS.items():
+        if rest.pop(field, None) is not None and (choice := choice_in(row, part)) is not None:
+            if forms.get(part, True) is None:
+                now_plain.append(part)
+            elif part in row:
+                chosen[part], rest[part] = choice, None
+    for part, given in forms.items():
+        if given is not None and f"{part}_schema" not in row and row.get(part) is not None:
+            chosen[part], rest[part] = {}, None
+    record = from_object(rest)
     for part in now_plain:
         record = _without_naming_header(record, part)
     for part, choice in chosen.items():
@@ -219,7 +238,7 @@ def encode(
         except ValueError as error:
             error.args = (f"{part}_schema: {error}",)
             raise
-        if naming_header(part, record.headers):
+        if record.headers and naming_header(part, record.headers):
             record, form = yield from _beside_header(schemas, topic, part, record, form)
         data = yield from _written(schemas, form, part, row[part], choice.get("base64"), doubts)
         record = record._replace(key=data) if part == "key" else record._replace(value=data)

@@ -115,7 +115,7 @@ def real_number(value: Any, *, is_single: bool) -> float:
     if isinstance(value, Number) and value.text in _NOT_FINITE:  # unlike 1e999, which overflows
         return _NOT_FINITE[value.text]
     try:
-        if isinstance(value, int | float) and not isinstance(value, bool) and math.isfinite(value):
+        if isinstance(value, (int, float)) and not isinstance(value, bool) and math.isfinite(value):
             return float(_FLOAT.unpack(_FLOAT.pack(float(value)))[0] if is_single else value)
     except OverflowError:
         pass
@@ -152,7 +152,7 @@ def with_native_bytes(use: Callable[[Any], _T], value: Any) -> _T:
 
     The base64 is for a schema that has a string field there, as is usual for Go's `[]byte`.
     """
-    if not isinstance(value, ObjectWithBytes | ListWithBytes):
+    if not isinstance(value, (ObjectWithBytes, ListWithBytes)):
         return use(value)
     try:
         return use(value.native)

@@ -244,6 +244,7 @@ def _text(
     parts = args.format or _VALUE_LINE
     if args.key_separator:
         parts = [b"%k", args.key_separator, *_VALUE_LINE]
+    is_value_line = parts == _VALUE_LINE and not is_terminal
 
     def formatted(one: Consumed) -> bytes:
         return b"".join([shown(_FIELDS[part](one) or b"") if part in _FIELDS else part for part in parts])
@@ -257,7 +258,7 @@ def _text(
     if source is None:
         if args.json:
             return json_line
-        return value_line if parts == _VALUE_LINE and not is_terminal else formatted
+        return value_line if is_value_line else formatted
     from klamm.runtime.steps import run_to_completion
     from klamm.schemas.record_values import decode, decode_record, dump_line
 
@@ -269,14 +270,23 @@ def _text(
             undecoded.check(schemas, one, "value", decoded.error)
         return shown(run_to_completion(dump_line(schemas, decoded))) + b"\n"
 
+    def text_of(one: Consumed, part: str, data: bytes | None) -> bytes | None:
+        schemas = source.schemas
+        decoding = decode(schemas, one.topic, part, data, one.record.headers, is_lossless=False)
+        content, schema, error = run_to_completion(decoding)
+        if schema is None:
+            undecoded.check(schemas, one, part, error)
+        return json_bytes(write_exact(content)) if schema else data
+
+    decoded_parts = {_DECODED[field] for field in parts if field in _DECODED}
+
     def as_text(one: Consumed) -> bytes:
-        texts: dict[str, Any] = {}
-        for part in {_DECODED[field] for field in parts if field in _DECODED}:
-            data, headers = getattr(one.record, part), one.record.headers
-            content, schema, error = run_to_completion(decode(source.schemas, one.topic, part, data, headers))
-            if schema is None:
-                undecoded.check(source.schemas, one, part, error)
-            texts[part] = json_bytes(write_exact(content)) if schema else content
+        texts: dict[str, Any] = {part: text_of(one, part, getattr(one.record, part)) for part in decoded_parts}
         return formatted(one._replace(record=one.record._replace(**texts)))
 
-    return as_line if args.json else as_text
+    def as_value_line(one: Consumed) -> bytes:
+        return (text_of(one, "value", one.record.value) or b"") + b"\n"
+
+    if args.json:
+        return as_line
+    return as_value_line if is_value_line else as_text

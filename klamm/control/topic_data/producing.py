@@ -27,7 +27,7 @@ from klamm.kproto.messages.metadata import MetadataRequest
 from klamm.kproto.records import build_batch
 from klamm.kproto.request import TopicPartition
 from klamm.runtime.steps import Work
-from klamm.schemas.record_json import PARTS, doubt_about_unit, from_object, from_python
+from klamm.schemas.record_json import PARTS, SCHEMA_FIELDS, doubt_about_unit, from_object, from_python
 from klamm.tuples import NamedTuple
 
 if TYPE_CHECKING:
@@ -84,7 +84,7 @@ class Rows(NamedTuple):
     def fields_of(self, item: object) -> object:
         """Return an item's fields together with the defaults. An invalid or serialized record stays as it is."""
         fields = item if self.has_fields else {"value": item}
-        return {**self.defaults, **fields} if self.defaults and isinstance(fields, Mapping) else fields
+        return {**self.defaults, **fields} if self.defaults and isinstance(fields, (dict, Mapping)) else fields
 
     def shortcut(self, fields: object) -> NewRecord | None:
         """Return the record for a result of `fields_of` if it is already serialized or is plain, and otherwise None."""
@@ -190,10 +190,14 @@ def encode_rows(context: NodeContext, topic: str, rows: Rows) -> Work[Encoded]:
     encoded: list[NewRecord] = []
     serializer = _Serializer(context, topic, rows)
     step_bytes, implies_schemas = 0, rows.serializes and "registry" in context.services
+    with_subject: list[str] | None = None
     for number, item in enumerate(rows.items, 1):
         fields, implied = rows.fields_of(item), None
-        if implies_schemas and isinstance(fields, Mapping) and (parts := implied_schema_parts(fields)):
-            implied = yield from serializer.with_subject(parts)
+        if implies_schemas and isinstance(fields, (dict, Mapping)) and (parts := implied_schema_parts(fields)):
+            if with_subject is None:
+                with_subject = yield from serializer.parts_with_subject()
+                implies_schemas = bool(with_subject)
+            implied = [part for part in parts if part in with_subject]
         if implied:
             record = yield from serializer.serialize(item, number, implied)
         else:
@@ -212,19 +216,17 @@ class _Serializer:
     def __init__(self, context: NodeContext, topic: str, rows: Rows) -> None:
         self._context, self._topic, self._rows = context, topic, rows
         self._schemas: Schemas | None = None
-        self._subjects: Sequence[str] | None = None
         self.first_doubt = ""
         """One warning is enough for many records of one kind."""
 
-    def with_subject(self, parts: Sequence[str]) -> Work[list[str]]:
-        """Return those of "key" and "value" in `parts` for which the topic has a subject. Raises NotYet."""
-        if self._subjects is None:
-            self._schemas = self._schemas or schemas_of(self._context)
-            try:  # a list, because a 404 would show as an error in a test's report
-                self._subjects = yield from self._schemas.ask(f"/subjects?subjectPrefix={quote(self._topic, safe='')}-")
-            except ValueError as error:
-                raise NotYet(f"the Schema Registry is not available: {error}") from None
-        return [part for part in parts if f"{self._topic}-{part}" in self._subjects]
+    def parts_with_subject(self) -> Work[list[str]]:
+        """Return those of "key" and "value" for which the topic has a subject. Raises NotYet."""
+        self._schemas = self._schemas or schemas_of(self._context)
+        try:  # a list, because a 404 would show as an error in a test's report
+            subjects = yield from self._schemas.ask(f"/subjects?subjectPrefix={quote(self._topic, safe='')}-")
+        except ValueError as error:
+            raise NotYet(f"the Schema Registry is not available: {error}") from None
+        return [part for part in PARTS if f"{self._topic}-{part}" in subjects]
 
     def serialize(self, item: object, number: int, implied: Sequence[str] = ()) -> Work[NewRecord]:
         """Serialize the record with this number, counted from 1. Raises ControlError.
@@ -232,11 +234,8 @@ class _Serializer:
         The `implied` parts get the latest schema of the topic's subject.
         """
         doubts: list[str] = []
-        rows = self._rows
-        if implied:
-            rows = rows._replace(defaults={**rows.defaults, **{f"{part}_schema": "latest" for part in implied}})
         try:
-            record = yield from self._serialize_row(_fields(item, rows, doubts), doubts)
+            record = yield from self._serialize_row(_fields(item, self._rows, implied, doubts), doubts)
         except ValueError as error:
             status = getattr(error, "status", 0)
             if status >= _SERVER_ERROR:
@@ -253,7 +252,7 @@ class _Serializer:
 
     def _serialize_row(self, row: dict[str, Any], doubts: list[str]) -> Work[NewRecord]:
         serializes = self._rows.serializes
-        if any(row.get(f"{part}_schema") not in (None, "none") for part in PARTS):
+        if row.get("value_schema") not in (None, "none") or row.get("key_schema") not in (None, "none"):
             self._schemas = self._schemas or schemas_of(self._context, "a record with a schema")
             return (yield from _with_schemas(self._schemas, self._topic, row, doubts, serializes=serializes))
         if not serializes:
@@ -261,17 +260,20 @@ class _Serializer:
         return from_object(row)
 
 
-def _fields(item: object, rows: Rows, doubts: list[str]) -> dict[str, Any]:
+def _fields(item: object, rows: Rows, implied: Sequence[str], doubts: list[str]) -> dict[str, Any]:
     """Return a record in the form of a parsed line of `klamm produce --json`. Raises ValueError."""
     own = item if rows.has_fields else {"value": item}
-    if not isinstance(own, Mapping):
+    if not isinstance(own, (dict, Mapping)):
         raise ValueError(f'a record is a mapping such as {{"key": "a", "value": "b"}}, not {item!r:.80}; see values')
     if "timestamp" in own and (doubt := doubt_about_unit("timestamp", own["timestamp"])):
         doubts.append(doubt)
-    row = from_python({"value": None, **rows.defaults, **own})
-    for part in PARTS:
-        if row.get(part) is None and f"{part}_schema" not in own:  # as in Confluent's serializers, null has no schema
-            row.pop(f"{part}_schema", None)
+    fields = {"value": None, **rows.defaults, **own}
+    for part in implied:
+        fields[f"{part}_schema"] = "latest"
+    row = from_python(fields)
+    for field, part in SCHEMA_FIELDS.items():
+        if row.get(part) is None and field not in own:  # as in Confluent's serializers, null has no schema
+            row.pop(field, None)
     return row
 
 

@@ -10,7 +10,7 @@ from typing import Any, Final, Literal
 from klamm.schemas.avro import logical
 from klamm.schemas.avro.schema import AvroSchema
 from klamm.schemas.budget import CHARACTERS_PER_ITEM, enter, leave, spend
-from klamm.schemas.exact_json import decimal_of
+from klamm.schemas.exact_json import FromObject, decimal_of
 from klamm.schemas.values import MismatchError, expected, real_number, shown_real, whole_number
 from klamm.system.collector import without_frames
 from klamm.tuples import NamedTuple
@@ -52,20 +52,30 @@ class FromJson:
         """
 
     def datum(self, schema: AvroSchema, value: Any) -> Any:
-        if schema.type_name == "union":
-            reading, datum = self.choice(schema, value)
-            return branch_name(schema, reading.branch), {BRANCH: datum}
-        if not (schema.is_record or schema.of):
+        if type(value) is FromObject:
+            value = self._adapted(schema, value)
+        if schema.is_record or schema.of:
+            return self._container(schema, value)
+        if schema.type_name != "union":
             return _scalar(schema, value, self._decimals, is_lenient=True)
-        if not isinstance(value, list if schema.type_name == "array" else dict):
+        reading, datum = self.choice(schema, value)
+        return branch_name(schema, reading.branch), {BRANCH: datum}
+
+    def _adapted(self, schema: AvroSchema, value: FromObject) -> Any:
+        """Return the string to write for a date, time or UUID."""
+        return value
+
+    def _container(self, schema: AvroSchema, value: Any) -> Any:
+        is_array = schema.type_name == "array"
+        if not isinstance(value, list if is_array else dict):
             raise expected(schema.full_name, value)
-        spend(1 + max(len(value), len(schema.fields)))  # charge up front, so that oversized values fail early
+        # Charge up front, so that oversized values fail early.
+        enter(1 + max(len(value), len(schema.fields)))
         step: Any = 0
-        parts: Any = [None] * len(value) if isinstance(value, list) else {}
-        enter()
+        parts: Any = [None] * len(value) if is_array else {}
         try:
             if schema.of is not None:
-                for step in range(len(value)) if isinstance(value, list) else value:
+                for step in range(len(value)) if is_array else value:
                     parts[step] = self.datum(schema.of, value[step])
             for field in schema.fields:
                 step = field.name
@@ -79,19 +89,22 @@ class FromJson:
             raise error.at(step) from None
         finally:
             leave()
-        if isinstance(value, dict) and not value.keys() <= parts.keys():
+        if not is_array and not value.keys() <= parts.keys():
             unknown = next(name for name in value if name not in parts)
             raise MismatchError(f"{schema.full_name} has no field {unknown[:100]}")
         return parts
 
     def choice(self, union: AvroSchema, value: Any) -> tuple[Reading, Any]:
         """Choose the branch of a union. Returns how the value is read, and its datum."""
-        if not isinstance(value, dict | list):
+        if not isinstance(value, (dict, list)):
             # In Avro's JSON, bytes would be wrapped.
             decimals: Decimals = "bytes" if self._decimals == "bytes" else "number"
-            if (branch := self._scalar_branch(union, value, decimals)) is None:
-                raise self._why_not(union, value)
-            return Reading(branch, value), _scalar(branch, value, decimals, is_lenient=True)
+            if branch := self._scalar_branch(union, value, decimals):
+                try:
+                    return Reading(branch, value), _scalar(branch, value, decimals, is_lenient=True)
+                except MismatchError:
+                    pass
+            raise self._why_not(union, value)
         key = id(union), id(value)
         if key not in self._chosen:
             self._chosen[key] = self._choose(union, value)
@@ -100,7 +113,13 @@ class FromJson:
         return chosen
 
     def _scalar_branch(self, union: AvroSchema, value: Any, decimals: Decimals) -> AvroSchema | None:
-        """Return the first fitting branch that does not round the value, or else the one that rounds it least."""
+        """Return the first fitting branch that does not round the value, or else the one that rounds it least.
+
+        An optional type has only one candidate, which is returned even if the value does not fit it.
+        """
+        if only := optional_branch(union, value):
+            spend(2)  # like `fitting`
+            return only
         branches = fitting(union, value, decimals)
         if len(branches) > 1 and decimals != "bytes":  # a default belongs to the first branch that fits
             exact = [branch for branch in branches if not _rounds(branch, value)]
@@ -131,6 +150,16 @@ class FromJson:
             except MismatchError as error:
                 return without_frames(error)
         return expected(" or ".join(branch.full_name for branch in union.branches[:20]), value)
+
+
+def optional_branch(union: AvroSchema, value: Any) -> AvroSchema | None:
+    """Return the only candidate for a scalar in a union of null and one other type, or None for any other union."""
+    if len(union.branches) != 2:
+        return None
+    first, second = union.branches
+    if first.type_name != "null" and second.type_name != "null":
+        return None
+    return first if (first.type_name == "null") == (value is None) else second
 
 
 def named_branch(union: AvroSchema, value: Any) -> AvroSchema | None:
@@ -189,8 +218,9 @@ def _scalar(schema: AvroSchema, value: Any, decimals: Decimals, *, is_lenient: b
     """
     kind, meaning = schema.type_name, logical.logical_type(schema) if schema.props else ""
     if isinstance(value, str):
-        spend(len(value) // CHARACTERS_PER_ITEM)
-        return _from_text(schema, value, meaning, decimals, is_lenient)
+        if len(value) >= CHARACTERS_PER_ITEM:
+            spend(len(value) // CHARACTERS_PER_ITEM)
+        return value if kind == "string" else _from_text(schema, value, meaning, decimals, is_lenient)
     if isinstance(value, bytes):
         return _from_bytes(schema, value)
     if meaning == "decimal":
@@ -212,8 +242,6 @@ def _scalar(schema: AvroSchema, value: Any, decimals: Decimals, *, is_lenient: b
 
 def _from_text(schema: AvroSchema, text: str, meaning: str, decimals: Decimals, is_lenient: bool) -> Any:
     kind = schema.type_name
-    if kind == "string":
-        return text
     if kind == "enum":
         spend(len(schema.symbols) // CHARACTERS_PER_ITEM)
         if text not in schema.symbols:

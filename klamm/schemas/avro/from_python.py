@@ -11,17 +11,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import UTC, date, datetime, time
+from operator import attrgetter
 from typing import Any, Final
 from uuid import UUID
 
 from klamm.schemas.avro import logical
-from klamm.schemas.avro.from_json import REALS, Decimals, FromJson, Reading, fitting, has_fields
+from klamm.schemas.avro.from_json import REALS, Decimals, FromJson, Reading, fitting, has_fields, optional_branch
 from klamm.schemas.avro.schema import AvroSchema
 from klamm.schemas.budget import spend
 from klamm.schemas.exact_json import FromDecimal, FromObject, FromTuple
 from klamm.schemas.values import MismatchError
 
 _INTEGERS: Final = ("int", "long")
+_PROPS: Final = attrgetter("props")
 
 
 class FromPython(FromJson):
@@ -45,8 +47,12 @@ class FromPython(FromJson):
                 )
             yield from self.doubts(reading.branch, reading.value, path)
         elif schema.is_record or schema.of is not None:
-            for step, inner, item in _parts(schema, value):
-                yield from self.doubts(inner, item, f"{path}[{step}]" if isinstance(step, int) else f"{path}.{step}")
+            for step, item in value.items() if isinstance(value, dict) else enumerate(value):
+                inner = schema.of or schema.fields_by_name[step].schema
+                # A JSON scalar can only mislead if it has a logical type.
+                if isinstance(item, (dict, list, FromObject)) or inner.props or any(map(_PROPS, inner.branches)):
+                    inner_path = f"{path}[{step}]" if isinstance(step, int) else f"{path}.{step}"
+                    yield from self.doubts(inner, item, inner_path)
         elif doubt := self._misfit(schema, value) or _zone_doubt(schema, value):
             yield f"{path}: {doubt}"
 
@@ -88,6 +94,8 @@ class FromPython(FromJson):
 
     def _scalar_branch(self, union: AvroSchema, value: Any, decimals: Decimals) -> AvroSchema | None:
         spend(len(union.branches) // 2)
+        if only := optional_branch(union, value):
+            return only
         native = [branch for branch in union.branches if self._is_native(branch, value)]
         if not native:
             return super()._scalar_branch(union, value, decimals)
@@ -156,8 +164,8 @@ class CuttingTimes(FromPython):
     A string is never cut off, because its author has chosen its digits.
     """
 
-    def datum(self, schema: AvroSchema, value: Any) -> Any:
-        return super().datum(schema, _cut_off(schema, self.plain_if_fitting(schema, value)))
+    def _adapted(self, schema: AvroSchema, value: FromObject) -> Any:
+        return _cut_off(schema, self.plain_if_fitting(schema, value))
 
     def choice(self, union: AvroSchema, value: Any) -> tuple[Reading, Any]:
         if not isinstance(value, FromObject):

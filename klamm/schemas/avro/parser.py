@@ -180,7 +180,7 @@ class _Parser:
             raise AvroError(f"Can't redefine: {schema.full_name}")
         if known is None:
             schema = self.used_early.get(schema.full_name, schema)
-        schema.type_name = type_name
+        schema.set_type(type_name)
         schema.doc = _text(tree, "doc")
         for alias in _names(tree.get("aliases"), tree):
             schema.aliases.append(alias if "." in alias or not schema.space else f"{schema.space}.{alias}")

@@ -43,6 +43,7 @@ class AvroSchema:
         "doc",
         "fields",
         "fields_by_name",
+        "is_record",
         "name",
         "of",
         "props",
@@ -53,8 +54,7 @@ class AvroSchema:
     )
 
     def __init__(self, type_name: str) -> None:
-        self.type_name = type_name
-        """`record`, `error`, `enum`, `fixed`, `array`, `map`, `union`, or a primitive type."""
+        self.set_type(type_name)
         self.name = ""
         self.space: str | None = None
         self.doc: str | None = None
@@ -71,13 +71,13 @@ class AvroSchema:
         self.branches: list[AvroSchema] = []
         self.props: dict[str, Any] = {}
 
+    def set_type(self, type_name: str) -> None:
+        """Set the type: `record`, `error`, `enum`, `fixed`, `array`, `map`, `union`, or a primitive type."""
+        self.type_name, self.is_record = type_name, type_name in ("record", "error")
+
     @property
     def full_name(self) -> str:
         """The namespace-qualified name; for an unnamed type, its `type_name`."""
         if self.type_name not in NAMED:
             return self.type_name
         return f"{self.space}.{self.name}" if self.space else self.name
-
-    @property
-    def is_record(self) -> bool:
-        return self.type_name in ("record", "error")

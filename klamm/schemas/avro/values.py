@@ -1,8 +1,9 @@
 """Serializes and deserializes Avro values with fastavro.
 
-fastavro gets a rewritten schema with the same binary encoding, in which every type has the logical type `klamm`. This
+fastavro gets a rewritten schema with the same binary encoding, in which the types have the logical type `klamm`. This
 makes fastavro call a callback for each item. The callback builds the JSON value, charges the work budget (`budget.py`),
-and lets other threads run.
+and lets other threads run. A record's field has no callback if fastavro's value is already the right one. The record's
+callback then charges for it.
 
 Each nested record is read in a separate call of fastavro, and so are deeply nested containers. That way klamm's limit
 on the depth applies: fastavro 1.15 stops at 50 nested optional records, and earlier versions have no limit.
@@ -50,7 +51,7 @@ class AvroCodec:
 
     def __init__(self, schema: AvroSchema) -> None:
         self._schema, self.name = schema, schema.full_name if schema.type_name in NAMED else ""
-        self._write_layout = fastavro.parse_schema(_Layout(is_readable=False, is_split=False).of(schema))
+        self._write_layout = fastavro.parse_schema(_Layout(is_readable=False, is_reading=False).of(schema))
         self._read_layouts: dict[tuple[int, bool], Any] = {}
         self._is_bare = schema.type_name == "bytes"
         """Whether the schema is just `bytes`. Confluent's serializers write such a value without a length prefix."""
@@ -119,7 +120,7 @@ _reading: Final = ContextVar[tuple[io.BytesIO, dict[tuple[int, bool], Any]]]("re
 def _read_part(schema: AvroSchema, is_readable: bool, _: None = None) -> Any:
     stream, layouts = _reading.get()
     if (key := (id(schema), is_readable)) not in layouts:
-        layouts[key] = fastavro.parse_schema(_Layout(is_readable=is_readable, is_split=True).of(schema))
+        layouts[key] = fastavro.parse_schema(_Layout(is_readable=is_readable, is_reading=True).of(schema))
     if not schema.is_record:
         return fastavro.schemaless_reader(stream, layouts[key], None)
     enter()
@@ -129,14 +130,14 @@ def _read_part(schema: AvroSchema, is_readable: bool, _: None = None) -> Any:
 
 
 class _Layout:
-    """Rewrites a schema for fastavro. With `is_split`, a nested record becomes a null whose callback reads it."""
+    """Rewrites a schema for fastavro. For reading, a nested record becomes a null whose callback reads it."""
 
-    def __init__(self, *, is_readable: bool, is_split: bool) -> None:
-        self._is_readable, self._is_split = is_readable, is_split
+    def __init__(self, *, is_readable: bool, is_reading: bool) -> None:
+        self._is_readable, self._is_reading = is_readable, is_reading
         self._defined: set[str] = set()
 
     def of(self, schema: AvroSchema, depth: int = 0) -> Any:
-        if self._is_split and depth and (schema.is_record or depth >= _CONTAINERS_PER_CALL):
+        if self._is_reading and depth and (schema.is_record or depth >= _CONTAINERS_PER_CALL):
             return _item("null", partial(_read_part, schema, self._is_readable))
         if schema.type_name == "union":
             # Wrap each branch in a record, so that it can be chosen by name when writing and identified when reading.
@@ -154,14 +155,37 @@ class _Layout:
         self._defined.add(name)
         if schema.type_name == "fixed":
             return _item("fixed", to_json, name=name, size=schema.size)
-        fields = [{"name": field.name, "type": self.of(field.schema, depth + 1)} for field in schema.fields]
-        return _item("record", to_json, name=name, fields=fields)
+        return self._record(schema, name, depth)
+
+    def _record(self, schema: AvroSchema, name: str, depth: int) -> Any:
+        fields, items = [], sum(map(len, schema.fields_by_name)) // CHARACTERS_PER_ITEM
+        for field in schema.fields:
+            bare = self._without_callback(field.schema)
+            fields.append({"name": field.name, "type": bare or self.of(field.schema, depth + 1)})
+            if bare:
+                items += 2 if field.schema.branches else 1  # a union's branch counts too
+        return _item("record", partial(_shown_record, items), name=name, fields=fields)
+
+    def _without_callback(self, schema: AvroSchema) -> str | list[str] | None:
+        """Return the plain Avro type for a record's field, or None if the field needs a callback."""
+        kind = schema.type_name
+        if not self._is_reading:  # `FromJson` has converted the scalars
+            return "long" if kind == "enum" else kind if kind in PRIMITIVES else None
+        if _is_shown_as_read(schema):
+            return kind
+        kinds = [branch.type_name for branch in schema.branches]
+        is_optional = len(kinds) == 2 and "null" in kinds
+        return kinds if is_optional and all(map(_is_shown_as_read, schema.branches)) else None
 
     def _branch(self, union: AvroSchema, branch: AvroSchema, depth: int) -> Any:
         name = branch_name(union, branch)
         fields = [{"name": BRANCH, "type": self.of(branch, depth + 1)}]
         is_alone = sum(other.type_name != "null" for other in union.branches) < 2
         return _item("record", partial(_shown_branch, union, branch, is_alone), name=name, fields=fields)
+
+
+def _is_shown_as_read(schema: AvroSchema) -> bool:
+    return schema.type_name in ("null", "boolean", "int", "long", "string") and not logical.logical_type(schema)
 
 
 def _item(kind: str, to_json: Callable[[Any], Any], **more: Any) -> dict[str, Any]:
@@ -180,8 +204,6 @@ def _to_json(schema: AvroSchema, is_readable: bool) -> Callable[[Any], Any]:
         return partial(shown_real, is_single=kind == "float")
     if kind == "enum":
         return partial(_shown_symbol, schema.symbols)
-    if schema.is_record:
-        return partial(_shown_record, sum(map(len, schema.fields_by_name)) // CHARACTERS_PER_ITEM)
     return lambda item: item
 
 
@@ -192,8 +214,8 @@ def _shown_symbol(symbols: list[str], index: int) -> str:
     return symbols[index]
 
 
-def _shown_record(items_of_names: int, record: dict[str, Any]) -> dict[str, Any]:
-    spend(items_of_names)
+def _shown_record(items: int, record: dict[str, Any]) -> dict[str, Any]:
+    spend(items)
     return record
 
 

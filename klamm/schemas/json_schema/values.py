@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from fractions import Fraction
 from functools import cache, lru_cache, partial, reduce
-from itertools import islice
 from typing import Any, Final
 
 import regex
@@ -199,6 +198,8 @@ class _Object(dict[str, Any]):
 
 class _Schema(_Object):
     draft: Any
+    last_validator: Any = None
+    """It is reused, because creating a validator takes longer than checking a scalar."""
 
 
 class _List(list[Any]):
@@ -210,7 +211,7 @@ def _brief(value: Any) -> Any:
     spend()
     if isinstance(value, bytes):
         raise MismatchError(f"JSON cannot express {value!r:.80}; pass a string, or for raw bytes serialize=False")
-    if not isinstance(value, dict | list):
+    if not isinstance(value, (dict, list)):
         return value
     enter()
     brief = _List(map(_brief, value)) if isinstance(value, list) else _Object({k: _brief(v) for k, v in value.items()})
@@ -248,12 +249,22 @@ def _extended(draft: Any, keywords: Mapping[str, Any], of_draft: Callable[[Any],
         return of_draft(schema.draft if isinstance(schema, _Schema) else _draft_of(schema, draft))
 
     def evolve(validator: Any, schema: Any, _resolver: Any = None) -> Any:
-        return class_for(schema)(schema, _resolver=_resolver or validator._resolver)
+        resolver = _resolver or validator._resolver
+        if not isinstance(schema, _Schema):
+            return class_for(schema)(schema, _resolver=resolver)
+        kind, last = of_draft(schema.draft), schema.last_validator
+        if type(last) is not kind or last._resolver is not resolver:
+            last = schema.last_validator = kind(schema, _resolver=resolver)
+        return last
 
-    def descend(validator: Any, instance: Any, schema: Any, *arguments: Any, **options: Any) -> Any:
-        if class_for(schema) is extended:
-            return usual_descend(validator, instance, schema, *arguments, **options)
-        return evolve(validator, schema).descend(instance, schema, *arguments, **options)
+    def descend(
+        validator: Any, instance: Any, schema: Any, path: Any = None, schema_path: Any = None, resolver: Any = None
+    ) -> Any:
+        if class_for(schema) is not extended:
+            return evolve(validator, schema).descend(instance, schema, path, schema_path, resolver)
+        if resolver is None and isinstance(schema, _Schema) and "$id" not in schema and "id" not in schema:
+            resolver = validator._resolver  # only an id changes the base address, which the library finds out slowly
+        return usual_descend(validator, instance, schema, path, schema_path, resolver)
 
     extended.evolve, extended.descend = evolve, descend
     return extended
@@ -271,15 +282,19 @@ def _counted(
 
     Returns a list with at most the first error.
     """
-    sizes = (len(each) for each in (wanted, value) if isinstance(each, dict | list) and not is_shallow)
-    spend(_KEYWORD_ITEMS + sum(sizes) // 2 + (len(value) // CHARACTERS_PER_ITEM if isinstance(value, str) else 0))
-    enter(_KEYWORD_LEVELS)
+    items = _KEYWORD_ITEMS + (len(value) // CHARACTERS_PER_ITEM if isinstance(value, str) else 0)
+    if not is_shallow:
+        size = len(wanted) if isinstance(wanted, (dict, list)) else 0
+        items += (size + (len(value) if isinstance(value, (dict, list)) else 0)) // 2
+    enter(items, _KEYWORD_LEVELS)
     try:
-        return list(islice(check(validator, wanted, value, schema) or (), 1))
+        for error in check(validator, wanted, value, schema) or ():
+            return [error]
     except _MISPLACED:
-        return []
+        pass
     finally:
         leave()
+    return []
 
 
 def _is_found(pattern: str, text: str) -> bool | None:

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import base64
 import re
-from functools import partial
+from functools import lru_cache, partial
 from operator import attrgetter
 from typing import Any, Final
 
@@ -125,6 +125,28 @@ def _entry_of(field: Any) -> _MapEntry | None:
     return _MapEntry(key=entry.fields_by_number[1], value=entry.fields_by_number[2])
 
 
+class _Field(NamedTuple):
+    """A field's descriptor with the facts that each value needs, because asking the library for them is slow."""
+
+    descriptor: Any
+    name: str
+    """The name in JSON."""
+    entry: _MapEntry | None
+    is_repeated: bool
+    has_presence: bool
+
+
+def _facts(field: Any) -> _Field:
+    name = f"[{field.full_name}]" if field.is_extension else field.name
+    return _Field(field, name, _entry_of(field), _is_repeated(field), field.has_presence)
+
+
+@lru_cache(maxsize=256)
+def _fields_of(descriptor: Descriptor) -> dict[str, _Field]:
+    """Return a message's fields without its extensions, by name and in the order of their numbers."""
+    return {field.name: _facts(field) for field in sorted(descriptor.fields, key=_NUMBER)}
+
+
 def _inner_type(outer: Descriptor, url: str) -> Descriptor | None:
     """Resolve the type URL of an Any, or return None if the schema lacks that type."""
     try:
@@ -169,23 +191,35 @@ def _shown(message: Message, is_readable: bool) -> Any:
 
 
 def _shown_fields(message: Any, is_readable: bool) -> dict[str, Any]:
-    descriptor, values = message.DESCRIPTOR, dict(message.ListFields())
-    if is_readable:
-        spend(len(descriptor.fields) // 8)
-        fields = [field for field in descriptor.fields if field in values or not field.has_presence]
-        values = {field: getattr(message, field.name) for field in sorted(fields, key=_NUMBER)} | values
     shown: dict[str, Any] = {}
-    for field, value in values.items():
-        name = f"[{field.full_name}]" if field.is_extension else field.name
-        spend(len(name) // CHARACTERS_PER_ITEM)
-        if entry := _entry_of(field):
+    for (field, name, entry, is_repeated, _), value in _listed(message, is_readable):
+        if len(name) >= CHARACTERS_PER_ITEM:
+            spend(len(name) // CHARACTERS_PER_ITEM)
+        if entry:
             keys = {str(key).lower() if isinstance(key, bool) else str(key): key for key in sorted(value)}
             shown[name] = {text: _shown_item(entry.value, value[key], is_readable) for text, key in keys.items()}
-        elif _is_repeated(field):
+        elif is_repeated:
             shown[name] = [_shown_item(field, item, is_readable) for item in value]
         else:
             shown[name] = _shown_item(field, value, is_readable)
-    return shown | _unknown(UnknownFieldSet(message))
+    unknown = UnknownFieldSet(message)
+    return shown | _unknown(unknown) if len(unknown) else shown
+
+
+def _listed(message: Any, has_defaults: bool) -> list[tuple[_Field, Any]]:
+    """Return the fields that are set, with their values. `has_defaults` adds those that cannot be unset."""
+    fields, values = _fields_of(message.DESCRIPTOR), dict(message.ListFields())
+    listed = []
+    if has_defaults:
+        spend(len(fields) // 8)
+        for name, each in fields.items():
+            if each.descriptor in values:
+                listed.append((each, values.pop(each.descriptor)))
+            elif not each.has_presence:
+                listed.append((each, getattr(message, name)))
+    for field, value in values.items():
+        listed.append((_facts(field) if field.is_extension else fields[field.name], value))
+    return listed
 
 
 def _unknown(fields: Any) -> dict[str, Any]:
@@ -252,8 +286,7 @@ def _serialized(descriptor: Descriptor, value: Any) -> bytes:
 
 def _fill(message: Any, value: Any) -> None:
     descriptor = message.DESCRIPTOR
-    spend(1 + len(descriptor.fields) // 8)
-    enter()
+    enter(1 + len(descriptor.fields) // 8)
     try:
         if descriptor.full_name in _WELL_KNOWN and not _is_plain(descriptor.full_name, value):
             _fill_well_known(message, value)
@@ -280,7 +313,7 @@ def _is_plain(name: str, value: Any) -> bool:
 def _fill_well_known(message: Any, value: Any) -> None:
     descriptor = message.DESCRIPTOR
     if descriptor.full_name in _WRAPPERS:
-        _set(message, descriptor.fields[0], value)
+        _set(message, _fields_of(descriptor)["value"], value)
     elif descriptor.full_name != _ANY:
         doubles = _with_doubles(value)
         try:
@@ -318,15 +351,17 @@ def _with_doubles(value: Any) -> Any:
 
 def _fill_fields(message: Any, value: dict[str, Any]) -> None:
     descriptor, seen = message.DESCRIPTOR, dict[Any, str]()
+    fields = _fields_of(descriptor)
     spend(len(value))
     for name, item in value.items():
-        field = _field(descriptor, name)
-        if _means_unset(field, item):
+        facts = fields.get(name) or _facts(_field(descriptor, name))
+        field = facts.descriptor
+        if item is None and _means_unset(field, item):
             continue
         if (other := seen.setdefault(field.containing_oneof or field, name)) != name:
             raise MismatchError(f"{descriptor.full_name} can have only one of {other} and {name}")
         try:
-            _set(message, field, item)
+            _set(message, facts, item)
         except MismatchError as error:
             raise error.at(name) from None
 
@@ -352,15 +387,15 @@ def _field(descriptor: Any, name: str) -> Any:
         raise MismatchError(f"{descriptor.full_name} has no field {name[:100]}") from None
 
 
-def _set(message: Any, field: Any, value: Any) -> None:
-    entry, is_repeated = _entry_of(field), _is_repeated(field)
+def _set(message: Any, facts: _Field, value: Any) -> None:
+    field, name, entry, is_repeated, _ = facts
     if not is_repeated and field.message_type is None:
         if field.is_extension:
             message.Extensions[field] = _scalar(field, value)
         else:
-            setattr(message, field.name, _scalar(field, value))
+            setattr(message, name, _scalar(field, value))
         return
-    target = message.Extensions[field] if field.is_extension else getattr(message, field.name)
+    target = message.Extensions[field] if field.is_extension else getattr(message, name)
     if not is_repeated:
         target.SetInParent()
         _fill(target, value)
@@ -393,7 +428,7 @@ def _scalar(field: Any, value: Any) -> Any:
     The library's `json_format` is not used, because it rounds 9007199254740993.0 and skips invalid base64 characters.
     """
     kind, is_text = field.cpp_type, isinstance(value, str)
-    if field.enum_type is not None:
+    if kind == FieldDescriptor.CPPTYPE_ENUM:
         return _enum_number(field.enum_type, value)
     if kind in _REALS or kind in _INTEGERS:
         number = value
