@@ -217,7 +217,9 @@ class ControlCall:
     async def run_on_brokers(self, function: InNode[P, R], *arguments: P.args, **_: P.kwargs) -> list[R]: ...
     async def run_on_brokers(self, function: InNode[P, Any], *arguments: P.args, **_: P.kwargs) -> list[Any]:
         """Run a function inside all available brokers concurrently, and return their results."""
-        return list(await asyncio.gather(*(self._call(node, function, arguments) for node in self.brokers)))
+        if len(brokers := self.brokers) == 1:  # a task would take longer than most functions
+            return [await self._call(brokers[0], function, arguments)]
+        return list(await asyncio.gather(*(self._call(node, function, arguments) for node in brokers)))
 
     async def _call(self, node: ControlledNode, function: Callable[..., Any], arguments: Sequence[Any]) -> Any:
         """Run a step inside a node. If `retry` will not repeat the step, its operations retry until the deadline."""
@@ -280,7 +282,9 @@ class ControlCall:
         """Wait until all available brokers have the newest metadata that an available node has applied."""
 
         async def attempt() -> None:
-            offsets = await asyncio.gather(*(self.run_on(node, metadata_offset) for node in self.available))
+            offsets = []
+            if len(nodes := self.available) > 1:  # a single node has the newest metadata
+                offsets = await asyncio.gather(*(self.run_on(node, metadata_offset) for node in nodes))
             await self.run_on_brokers(_applied, max(offsets, default=0))
 
         await self.retry(attempt)

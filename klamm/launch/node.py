@@ -297,11 +297,15 @@ def not_running(node: NodeRunner) -> KafkaError:
 
 async def result_unless_ended(result: asyncio.Future[Any], node: NodeRunner) -> Any:
     """Return the result of a call into `node`. Raises KafkaError BROKER_NOT_AVAILABLE if the node stops first."""
+    ended, fail = node.ended, partial(_fail_unless_done, result, node)
+    ended.add_done_callback(fail)
     try:
-        await asyncio.wait([result, node.ended], return_when=asyncio.FIRST_COMPLETED)
-        if result.done():
-            return result.result()
+        return await result
     finally:
-        result.cancel()
-        del result  # it holds its error, whose traceback holds this frame
-    raise not_running(node)
+        ended.remove_done_callback(fail)
+        del result, fail  # they hold the error, whose traceback holds this frame
+
+
+def _fail_unless_done(result: asyncio.Future[Any], node: NodeRunner, _ended: object) -> None:
+    if not result.done():
+        result.set_exception(not_running(node))

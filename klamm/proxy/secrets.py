@@ -10,6 +10,7 @@ cannot find one that stands alone, such as a password as a positional argument.
 from __future__ import annotations
 
 import re
+from functools import cache
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final
 
@@ -112,9 +113,15 @@ def is_secret_setting(name: str) -> bool:
 
 def redact(text: str) -> str:
     """Hide the secrets in free text, such as `password=x`, `"api_key": "x"`, `Bearer x` and `postgres://app:x@db`."""
-    for pattern in _IN_TEXT:
-        text = re.sub(pattern, _hidden_match, text)
+    for pattern in _compiled_in_text():
+        text = pattern.sub(_hidden_match, text)
     return text
+
+
+@cache
+def _compiled_in_text() -> list[re.Pattern[str]]:
+    """Compile the patterns on first use, because startup does not need them."""
+    return [re.compile(pattern) for pattern in _IN_TEXT]
 
 
 def _hidden_match(match: re.Match[str]) -> str:

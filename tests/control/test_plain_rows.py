@@ -7,7 +7,7 @@ from decimal import Decimal
 
 from klamm.control.topic_data.plain_rows import plain_record
 from klamm.schemas.exact_json import Number, read_exact, read_small_object, write_exact
-from klamm.schemas.record_json import from_object, from_python
+from klamm.schemas.record_json import doubt_about_unit, from_object, from_python
 
 
 class Size(enum.IntEnum):
@@ -45,9 +45,10 @@ def random_fields(chance):
         "value": random_data(chance),
         "headers": chance.choice([dict([pair]), [pair, pair], [list(pair)], [(*pair, 1)], ["ab"], None, "ab"]),
         "partition": chance.choice([None, 0, 3, (1 << 31) - 1, 1 << 31, -1, True, "1"]),
+        "timestamp": chance.choice([None, 0, 5, 10**9 - 1, 10**9, 2 * 10**12, 2 * 10**12, 1 << 63, True, 5.0]),
     }
     fields = {name: each for name, each in choices.items() if chance.random() < 0.5}
-    return fields | chance.choice([{}] * 9 + [{"timestamp": 5}, {"vaule": 1}])
+    return fields | chance.choice([{}] * 9 + [{"vaule": 1}])
 
 
 def test_a_plain_record_equals_the_general_one():
@@ -58,6 +59,7 @@ def test_a_plain_record_equals_the_general_one():
         if (record := plain_record(fields)) is not None:
             accepted_count += 1
             assert record == from_object(from_python({"value": None, **fields})), fields
+            assert not doubt_about_unit("timestamp", record.timestamp_ms)
     assert 1000 < accepted_count < 4000
 
 

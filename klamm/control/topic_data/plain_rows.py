@@ -11,13 +11,15 @@ from typing import Any, Final
 
 from klamm.client.producing import NewRecord
 from klamm.kproto.records import Headers
+from klamm.schemas.record_json import RECENT_SECONDS
 
-_FIELDS: Final = frozenset({"key", "value", "headers", "partition"})
+_FIELDS: Final = frozenset({"key", "value", "headers", "partition", "timestamp"})
 _SCALARS: Final = frozenset({str, int, float, bool, type(None)})
 """Their subclasses do not count, because they may be written differently, as enums and `Number` are."""
 _DEPTH_MAX: Final = 20
 """Deeper JSON is declined, which includes JSON that contains itself."""
 _PARTITION_MAX: Final = (1 << 31) - 1
+_TIMESTAMP_MAX: Final = (1 << 63) - 1
 _encode_json: Final = c_make_encoder(
     markers=None,
     default=None,
@@ -42,9 +44,14 @@ def plain_record(fields: object) -> NewRecord | None:
     partition = fields.get("partition")
     if partition is not None and not (type(partition) is int and 0 <= partition <= _PARTITION_MAX):
         return None
+    timestamp = fields.get("timestamp")
+    if timestamp is not None and not (
+        type(timestamp) is int and 0 <= timestamp <= _TIMESTAMP_MAX and timestamp not in RECENT_SECONDS
+    ):
+        return None
     try:
         headers = _headers(fields["headers"]) if "headers" in fields else ()
-        return NewRecord(partition, _bytes(fields.get("key")), _bytes(fields.get("value")), headers)
+        return NewRecord(partition, _bytes(fields.get("key")), _bytes(fields.get("value")), headers, timestamp)
     except ValueError:
         return None
 
@@ -86,5 +93,8 @@ def _is_plain_json(tree: Any, depth_left: int) -> bool:
                 return False
         return True
     if type(tree) is list:
-        return all(_is_plain_json(item, depth_left - 1) for item in tree)
+        for item in tree:  # noqa: SIM110  # `all` would add a generator for each list
+            if not _is_plain_json(item, depth_left - 1):
+                return False
+        return True
     return type(tree) in _SCALARS
