@@ -171,6 +171,11 @@ class RuleSet:
             if not any(each.items is None or item in each.items for each in applied)
         ]
 
+    @property
+    def awaits_retries(self) -> bool:
+        """Whether a producer's first batch was refused, so that the batches behind it must be found."""
+        return bool(self._first_batches.refused)
+
     def corrupting(self, connection_id: int, request: MatchedRequest, node_id: int) -> list[Rule]:
         """Return the rules with `do=corrupt` that match a request's header. `match` omits these rules."""
         header = request.api_key, request.version, request.client_id, connection_id, node_id

@@ -226,6 +226,9 @@ class Rule:
         """Whether the rule depends on the request's body."""
         return self.names_topics or self.group is not None or self.transactional_id is not None
 
+    def excludes_topic(self, topic: str) -> bool:
+        return not _fits(topic, self.topic)
+
     def matches_item(self, item: Item) -> bool:
         return (
             _fits(item.topic, self.topic)

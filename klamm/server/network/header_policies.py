@@ -35,18 +35,20 @@ class HeaderPolicies:
         policies = self._broker.policies or NO_POLICIES
         if header.node_policies is not policies:
             header.node_policies, header.allowed_offset = policies, -1
+            header.spared.clear()
             if self._kind != apis.BROKER:
                 policies = policies._replace(faults=None)
             header.policies = policies.of(header.context)
         return header.policies
 
-    def undisturbed(self, header: KnownHeader) -> Policies | None:
+    def undisturbed(self, header: KnownHeader, has_topic_check: bool = False) -> Policies | None:
         """Return the policies for the next request with this header, if that request may take the fast path.
 
-        Return None if it may not, because a quota, fault rule or observer applies to it.
+        Return None if it may not, because a quota, fault rule or observer applies to it. With `has_topic_check`, the
+        caller asks `BrokerFaults.spares` for each topic, so a fault rule does not count if it spares some.
         """
         policies = header.policies if header.node_policies is self._broker.policies else self.of(header)
-        if policies.quotas is not None or policies.faults is not None:
+        if policies.quotas is not None or (policies.faults is not None and not (has_topic_check and header.spared)):
             return None
         for observer in policies.observers:
             if observer.wants(header.context):

@@ -11,6 +11,7 @@ from klamm.faults import rules
 from klamm.faults.corruption import FetchedBatches
 from klamm.faults.effects import effect_on
 from klamm.faults.injected_errors import inject_error, injected_response
+from klamm.faults.items import topic_of
 from klamm.faults.rule_set import Candidate, RuleSet, decide, request_text
 from klamm.faults.sessions import FetchSessionTracker
 from klamm.kproto import apis
@@ -36,6 +37,7 @@ if TYPE_CHECKING:
     from klamm.server.broker import Broker
     from klamm.server.network.connection import Connection
     from klamm.server.network.responses import Encoded
+    from klamm.server.network.routes import KnownHeader, Resources
 
 AWAITING_RULES: Final = "rules"
 """The `reason` that a restarted node passes to `hold_clients` to pause client requests.
@@ -44,6 +46,7 @@ The requests stay paused until the control API has restored the node's fault rul
 applies to the fetches of followers, because a rule may cut them off.
 """
 _MISSES_MAX: Final = 20
+_SPARED_MAX: Final = 1000
 _PATH_SHOWN: Final = 200
 _SIZE_BYTES: Final = 4
 
@@ -286,6 +289,12 @@ class BrokerFaults:
         for rule in match.missed:
             if not rule.applied and len(misses := self._states[rule].near_misses) < _MISSES_MAX:
                 self._note(misses, context, match.items)
+        if connection is not None and (header := connection.known_headers.get(apis.PRODUCE)):
+            # A fault also affects the later requests on its connection, such as the batches behind a refused one.
+            if match.candidates or self._rules.awaits_retries or apis.PRODUCE in self._checks:
+                header.spared.clear()
+            elif header.context is context:
+                self._count_spared(header, message, match.missed)
         describe = partial(self._rules.describe, request, self.broker.node_id, match)
         applied = (yield from waited(self.decide(match.candidates, describe))) if match.candidates else []
         applied = self._rules.with_batches_behind(context.connection_id, request, match, applied)
@@ -301,6 +310,21 @@ class BrokerFaults:
             self._publish()  # the next request must repair the share session, even if the rule is gone by then
         request = request._replace(message=match.request or message)
         return InjectedFault(self, [each.rule for each in applied], request, items, connection)
+
+    def _count_spared(self, header: KnownHeader, produce: Any, missed: Sequence[Rule]) -> None:
+        """Count a Produce request for each of its topics that all rules for its header exclude by name."""
+        for topic in produce.topic_data:
+            name, key = topic_of(topic, ImageNames(self.broker)), topic.name or topic.topic_id
+            is_spared = name is not None and all(rule.excludes_topic(name) for rule in missed)
+            if is_spared and (key in header.spared or len(header.spared) < _SPARED_MAX):
+                header.spared[key] = header.spared.get(key, 0) + 1
+
+    def spares(self, header: KnownHeader, topic: Resources) -> bool:
+        """Return whether Produce requests with this header may bypass `fault_for` for a topic.
+
+        The first ones may not, because an unused rule's message lists the requests that it has missed.
+        """
+        return header.spared.get(topic[0] if isinstance(topic, tuple) else topic, 0) >= _MISSES_MAX
 
     def corrupted(self, connection: Connection, request: _Request, chunks: Encoded) -> Work[Encoded]:
         """Return an encoded response, with corrupt batches if a rule with `do=corrupt` applies."""

@@ -52,11 +52,15 @@ class ProduceShortcut:
 
     def is_undisturbed(self) -> bool:
         """Return whether no quota, fault rule or observer applies. Native code calls this if the node has policies."""
-        return self._policies.undisturbed(self.header) is not None
+        return self._policies.undisturbed(self.header, has_topic_check=True) is not None
 
     def allows_topic(self, topic: Resources) -> bool:
-        """Return whether the ACLs allow producing to `topic`. Native code calls this if the node has policies."""
-        return self.header.policies.authorizer is None or self._policies.allows_topic(self.header, topic)
+        """Return whether ACLs allow `topic` and fault rules spare it. Native code calls this if there are policies."""
+        header = self.header
+        authorizer, _, faults, _ = header.policies
+        if faults is not None and not faults.spares(header, topic):
+            return False
+        return authorizer is None or self._policies.allows_topic(header, topic)
 
     def confirms(self, transactional_id: str, producer: tuple[int, int], partitions: list[tuple[str, int]]) -> bool:
         """Return whether this broker's coordinator has added or verified the partitions of a transaction right now."""

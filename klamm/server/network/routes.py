@@ -119,11 +119,12 @@ class KnownHeader:
     - `policies` is the subset of the node's policies (`node_policies`) that applies to these requests.
     - `allowed` caches the topics for which small requests were authorized. The cache is valid only while the metadata
       offset equals `allowed_offset`.
+    - `spared` counts the Produce requests for each topic that no fault rule names. It is cleared with `policies`.
     """
 
     __slots__ = (
         "allowed", "allowed_offset", "body_at", "context", "count", "data", "direct_context", "node_policies",
-        "policies", "route", "version",
+        "policies", "route", "spared", "version",
     )  # fmt: skip
 
     def __init__(self, route: Route, context: RequestContext, count: RequestCount, data: bytes, body_at: int) -> None:
@@ -140,6 +141,7 @@ class KnownHeader:
         self.node_policies = self.policies = NO_POLICIES
         self.allowed: set[Resources] = set()
         self.allowed_offset = -1
+        self.spared: dict[Resources, int] = {}
 
 
 _loaded: dict[tuple[int, int], Route] = {}

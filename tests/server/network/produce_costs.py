@@ -23,10 +23,10 @@ def request(served, partitions=1, codec=0, size=100, **producer) -> ProduceReque
     )
 
 
-async def bytecodes(served, version, partitions=1, codec=0, has_id=False) -> int:
+async def bytecodes(served, version, partitions=1, codec=0, has_id=False, request_count=4) -> int:
     """Return the bytecode count of a request once the caches are warm."""
     peer, meter, producer_id = Peer(served), Meter(), next(_producer_ids)
-    for sequence in range(4):
+    for sequence in range(request_count):
         producer = {"producer_id": producer_id, "producer_epoch": 0, "base_sequence": sequence} if has_id else {}
         frame = peer.frame(request(served, partitions, codec, **producer), version)
         with meter:

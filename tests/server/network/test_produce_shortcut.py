@@ -11,6 +11,7 @@ import pytest
 
 from klamm import native
 from klamm.client.sasl_login import SaslLogin
+from klamm.faults.rules import Rule, broker_rules
 from klamm.kproto import compression, errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.frame import SCRATCH_BYTES
@@ -19,6 +20,7 @@ from klamm.kproto.messages.produce import ProduceResponse
 from klamm.log.partition.partition_log import LARGE_WRITE_BYTES
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.server.network import listener
+from klamm.server.network.injected_fault import set_rules
 from tests.clock import frozen
 from tests.server.network.produce_costs import bytecodes, request
 from tests.server.read_events import Peer, plain_node
@@ -70,6 +72,38 @@ async def test_acls_and_the_quota_of_another_client_cost_little() -> None:
             )
             assert (await served.ask(AlterClientQuotasRequest(entries=[quota]))).entries[0].error_code == errors.NONE
             assert (await bytecodes(served, 13) > plain + 250) is is_slower
+
+
+async def error_code(served, peer, version=13, partitions=1) -> int:
+    (topic,) = (await peer.ask(request(served, partitions), version)).responses
+    return topic.partition_responses[-1].error_code
+
+
+def failing(target: str) -> list[Rule]:
+    return broker_rules([f"api=Produce,do=error,error=NOT_ENOUGH_REPLICAS,{target}"])
+
+
+@pytest.mark.skipif(not native.IS_ON, reason="not applicable: only native code has a shortcut for fault rules")
+@pytest.mark.parametrize("version", [9, 13])
+async def test_a_fault_rule_for_another_topic_costs_little(version) -> None:
+    async with plain_node(None) as served:
+        await served.create("t")
+        plain = await bytecodes(served, version)
+        set_rules(served.node.broker, failing("topic=other"))
+        assert await bytecodes(served, version, request_count=30) < plain + 250
+
+
+@pytest.mark.parametrize("version", [9, 13])
+async def test_a_topic_that_rules_have_spared_gets_a_later_fault(version) -> None:
+    async with plain_node(None) as served:
+        await served.create("t", 2)
+        peer = Peer(served)
+        for earlier in "topic=other", "topic=other", "partition=1", "topic=t,partition=1":
+            set_rules(served.node.broker, failing(earlier))
+            assert [await error_code(served, peer, version) for _ in range(30)] == [errors.NONE] * 30
+            if "partition" not in earlier:
+                set_rules(served.node.broker, failing("topic=t"))
+            assert await error_code(served, peer, version, partitions=2) == errors.NOT_ENOUGH_REPLICAS
 
 
 @pytest.mark.settings("connections.max.reauth.ms")
