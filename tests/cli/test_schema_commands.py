@@ -16,6 +16,8 @@ import pytest
 
 from compat.features.commands.in_process import klamm
 from compat.harness.ports import free_port
+from klamm.cli.commands import input_check, schema_input
+from klamm.cli.main import main
 from klamm.testing import Cluster
 
 DECIMAL = {"type": "bytes", "logicalType": "decimal", "precision": 20, "scale": 2}
@@ -293,3 +295,22 @@ def test_a_dump_of_rpk(cluster, indent):
     assert "read as with --json" in klamm("produce", f"rpk-{indent}", stdin=dump).err
     found = [(each.key, each.value, list(each.headers)) for each in cluster.records(f"rpk-{indent}")]
     assert found == [(None, b"tea", [("trace", b"1")]), (b"gone", None, [])]
+
+
+@pytest.mark.parametrize(("kept_bytes", "encoded_count"), [(1 << 20, 3), (1, 5)])
+def test_a_file_is_encoded_again_only_beyond_a_limit(cluster, monkeypatch, tmp_path, kept_bytes, encoded_count):
+    topic, lines = f"once-{kept_bytes}", '"a"\n"b"\n"c"\n'
+    (tmp_path / "lines").write_text(lines)
+
+    def load():
+        with open("lines") as file, monkeypatch.context() as patch:
+            patch.setattr(sys, "stdin", file)
+            assert main(["produce", topic, "--value-schema", "text.AVSC"]) == 0
+
+    load()  # it registers the schema, so the judged records have no id yet
+    encoded, encode = [], schema_input.encode
+    monkeypatch.setattr(schema_input, "encode", lambda *arguments: encoded.append(1) or encode(*arguments))
+    monkeypatch.setattr(input_check, "_ENCODED_BYTES_MAX", kept_bytes)
+    load()
+    assert len(encoded) == encoded_count
+    assert [record.value for record in cluster.records(topic, decode=True)] == [*"abcabc"]

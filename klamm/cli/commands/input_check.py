@@ -34,6 +34,10 @@ _ADVICE: Final = {
     Kind.ORDER: "Sort the lines, oldest first",
 }
 _LONG_BYTES: Final = 8
+_ENCODED_BYTES_MAX: Final = 8 * 1024 * 1024
+_ENTRY_BYTES: Final = 400
+_PLACING_FIELDS: Final = ("topic", "partition", "offset")
+"""The only fields of a line that a pass needs if the input is judged already."""
 
 
 class Chunk(NamedTuple):
@@ -69,7 +73,9 @@ class InputCheck:
         """Whether `keeps_partitions` has turned false after earlier chunks."""
         self.is_judged = False
         """Whether an earlier pass has judged this input, so that it only needs parsing."""
-        self.line_count = self._record_count = 0
+        self.encoded: dict[bytes, tuple[NewRecord, dict[str, Any]]] = {}
+        """The first lines that were encoded with a schema, so that the pass that sends them need not do it again."""
+        self.line_count = self._record_count = self._encoded_bytes = 0
         self._first_lines: list[bytes] = []
         self._tagged_parts: set[str] = set()
         self._has_compared_registry = self._has_read_last_record = False
@@ -77,7 +83,9 @@ class InputCheck:
 
     def read(self, lines: list[bytes]) -> Chunk:
         numbers, records, rows, errors = [], [], [], {}
-        wanted, parse, count = self._args.lines, self._parser.parse, self._plan.partition_count
+        wanted, count = self._args.lines, self._plan.partition_count
+        may_have_schemas = self._parser.schemas is not None or not self.line_count  # a line can open them
+        parse = self._parse if may_have_schemas else self._parser.parse
         for number, line in enumerate(lines, self.line_count + 1):
             try:
                 if number in wanted and (parsed := parse(line, number)) is not None:
@@ -100,6 +108,16 @@ class InputCheck:
         if self._parser.schemas is not None:
             self._parser.schemas.end_chunk()
         return Chunk(dict(zip(numbers, records, strict=True)), errors)
+
+    def _parse(self, line: bytes, number: int) -> tuple[NewRecord, dict[str, Any]] | None:
+        if self.is_judged:
+            return self.encoded.get(line) or self._parser.parse(line, number)
+        parsed = self._parser.parse(line, number)
+        if parsed is not None and self._parser.schemas is not None and self._encoded_bytes < _ENCODED_BYTES_MAX:
+            record, row = parsed
+            self.encoded[line] = record, {name: row[name] for name in _PLACING_FIELDS if name in row}
+            self._encoded_bytes += len(line) + len(record.key or b"") + len(record.value or b"") + _ENTRY_BYTES
+        return parsed
 
     def _placed(self, records: list[NewRecord], rows: list[dict[str, Any]]) -> list[NewRecord]:
         args, count = self._args, self._plan.partition_count

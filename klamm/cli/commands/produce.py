@@ -283,6 +283,7 @@ class _Load:
         plan = WritePlan(self._args.topic, self._count, judged.check.partitioner)
         reading = InputCheck(self._client, self._advisory, self._args, self._parser, plan)
         reading.is_judged, reading.keeps_partitions = True, judged.keeps_partitions
+        reading.encoded = judged.encoded
         return reading
 
     def _prepare_for(self, lines: list[bytes]) -> None:
@@ -314,6 +315,7 @@ class _Load:
         self._check_line_count(reading)
         if parts := self._parser.unregistered_parts:
             self._parser.register_files()
+            reading.encoded.clear()  # they have placeholders for the schema ids
             if "key" in parts or reading.check.records.first_own:  # the topic may have that id from another subject
                 try:
                     return self._judge_file(reread)
