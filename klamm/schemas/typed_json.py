@@ -32,7 +32,10 @@ def with_types(arguments: dict[str, Any], types: object) -> dict[str, Any]:
         return binary.get(item, item) if item and isinstance(item, str) else item
 
     def typed(data: Any) -> Any:
-        data = _replaced(data, as_time)
+        if times:
+            data = _replaced(data, as_time)
+        if not binary:
+            return data
         native = _replaced(data, as_bytes)
         if not isinstance(native, dict | list) or native == data:
             return data

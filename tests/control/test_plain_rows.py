@@ -20,7 +20,7 @@ OTHER = [
     bytearray(b"raw"),
     "\ud800",
     Decimal("1.10"),
-    Number("1.10"),
+    *map(Number, ["1.10", "1.1", "-0", "1e22", "1e+22", "NaN", "1e999"]),
     Size.LARGE,
     date(2026, 1, 2),
     (1, 2),

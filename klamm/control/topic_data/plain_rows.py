@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from klamm.client.producing import NewRecord
 from klamm.kproto.records import Headers
+from klamm.schemas.exact_json import Number
 from klamm.schemas.record_json import RECENT_SECONDS
 
 _FIELDS: Final = frozenset({"key", "value", "headers", "partition", "timestamp"})
@@ -97,4 +98,6 @@ def _is_plain_json(tree: Any, depth_left: int) -> bool:
             if not _is_plain_json(item, depth_left - 1):
                 return False
         return True
+    if type(tree) is Number:  # from HTTP. The encoder writes 0.5 as it came, but not 0.50
+        return tree.text == float.__repr__(tree)
     return type(tree) in _SCALARS
