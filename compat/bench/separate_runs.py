@@ -10,6 +10,7 @@ from typing import Final, TypedDict
 from compat.harness.kafka_jars import ROOT
 
 RESTARTS: Final = ROOT / "docs" / "internals" / "restarts.json"
+EVERYDAY: Final = ROOT / "docs" / "internals" / "everyday.json"
 
 _RESTART_METHOD: Final = """\
 ```bash
@@ -27,6 +28,23 @@ Offsets are committed 20 at a time, and the time to write them includes their co
 record, and the batches come from an idempotent producer. Topics are created and deleted 100 at a time. Each request of
 the share group acknowledges one record in each of 20 partitions. A restart begins with a new process on both sides.
 Kafka's writes are left out, because its JVM is not warm."""
+_EVERYDAY_METHOD: Final = """\
+```bash
+python -m compat.bench.everyday
+```
+
+The times are CPU times, and a ratio above 1 means that klamm needs more than the peer. Each record is an order of about
+180 bytes as JSON. klamm and its peer take turns, and a time is the median of the rounds.
+
+- **`cluster.*`** counts the test's process, which contains the broker. So the peer's time includes a klamm broker too.
+- **A command** counts only itself, with its startup, and so does its peer.
+- **`serializers.*`** converts from and to dicts on both sides, so for Protobuf the peer also uses `json_format`.
+  `cluster.records` also serializes each value again, to find out whether it has to keep the original bytes.
+- **`waiting.*`** counts one second of waiting, after the first read of the topic.
+- **`loop-fault`** counts a broker whose client produces, fetches and commits one record at a time, while a fault rule
+  waits for Produce requests to another topic.
+- **`spring-reset`** is the elapsed time of a Spring Boot test that resets a shared cluster, produces a record, and
+  waits until its listener has it."""
 _CONTAINERS: Final = """\
 ## Testcontainers
 
@@ -86,6 +104,48 @@ class Restarts(TypedDict):
     """History -> measurement -> CPU time. The first history is the empty one."""
 
 
+class EverydayRow(TypedDict):
+    """`seconds` has klamm's time and that of its peer, if it has one. `before` has those of the earlier version."""
+
+    name: str
+    size: int
+    peer: str
+    goal: float
+    seconds: list[float]
+    before: list[float]
+
+
+class Everyday(TypedDict):
+    """A run of `python -m compat.bench.everyday`."""
+
+    date: str
+    version: str
+    cores: int | None
+    busy_cores: float
+    rows: list[EverydayRow]
+
+
+EVERYDAY_HEADER: Final = "| Work | Records | Peer | klamm | The peer | Ratio |"
+
+
+def everyday_line(row: EverydayRow) -> str:
+    own_s, *peer = row["seconds"]
+    beside = f"{peer[0]:.3f} s | {own_s / peer[0]:.2f}" if peer else " | "
+    return f"| `{row['name']}` | {row['size']:,} | {row['peer']} | {own_s:.3f} s | {beside} |"
+
+
+def _everyday_sections() -> list[str]:
+    if not EVERYDAY.exists():
+        return []
+    run: Everyday = json.loads(EVERYDAY.read_text(encoding="utf-8"))
+    conditions = (
+        f"klamm {run['version']} was measured on {run['date']}, on {run['cores']} cores. Other processes used "
+        f"at most {run['busy_cores']:.2f} of them just before and after the run."
+    )
+    table = [EVERYDAY_HEADER, "| --- | ---: | --- | ---: | ---: | ---: |", *map(everyday_line, run["rows"])]
+    return ["## Schemas, single controls and waits", fill(conditions, 120), "\n".join(table), _EVERYDAY_METHOD]
+
+
 def _table(title: str, columns: Mapping[str, str], rows: Mapping[str, Mapping[str, float]]) -> Iterator[str]:
     keys = [key for key in columns if any(key in seconds for seconds in rows.values())]
     yield f"\n| {title} | {' | '.join(columns[key] for key in keys)} |"
@@ -114,4 +174,11 @@ def restart_tables(run: Restarts) -> str:
 def sections() -> list[str]:
     run: Restarts = json.loads(RESTARTS.read_text(encoding="utf-8"))
     restarts = restart_tables(run)
-    return ["## Restarting an old directory", restarts, _RESTART_METHOD, _CONTAINERS, _RECORD_PATH]
+    return [
+        "## Restarting an old directory",
+        restarts,
+        _RESTART_METHOD,
+        _CONTAINERS,
+        *_everyday_sections(),
+        _RECORD_PATH,
+    ]

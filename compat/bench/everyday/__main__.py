@@ -1,23 +1,19 @@
 """Measures values with schemas, single controls and waits, as CPU time relative to a peer. Linux only.
 
-    python -m compat.bench.everyday [PATTERN...] [--before CHECKOUT] [--scale 0.1] [--rounds 3]
+    python -m compat.bench.everyday [PATTERN...] [--before CHECKOUT] [--publish]
 
-klamm, its peer and the version of --before take turns, after a small round that warms them. A figure is the median of
-the rounds. Some rows need kcat, and `spring-reset` needs Maven.
-
-- A control counts the test's process, which contains the broker. So its peer counts a klamm broker too.
-- A command counts only itself, with its startup, and so does its peer.
-- `serializers.*` converts from and to dicts on both sides, so for Protobuf the peer also uses `json_format`.
-- `waiting.*` counts one second of waiting, without the first read of the topic.
-- `loop-fault` counts a broker that has a fault rule for another topic.
-- `spring-reset` is the elapsed time of one test, and has no peer.
+klamm, its peer and the version of --before take turns, after a small round that warms them. Some rows need kcat, and
+`spring-reset` needs Maven. `separate_runs.py` says what each row counts.
 """
 
 from __future__ import annotations
 
 import argparse
+import json
+import math
 import os
 import sys
+import time
 from collections.abc import Sequence
 from contextlib import ExitStack
 from fnmatch import fnmatchcase
@@ -25,61 +21,75 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
-from compat.bench import measure
+from compat.bench import measure, separate_runs
 from compat.bench.everyday.installation import Installation
-from compat.bench.everyday.rows import ROWS, Row
+from compat.bench.everyday.rows import ROWS
 from compat.bench.everyday.spring_reset import GOAL_S, spring_test_s
+from compat.bench.separate_runs import Everyday, EverydayRow
 from compat.harness.kafka_jars import ROOT
+from klamm import __version__
 
 _SPRING: Final = "spring-reset"
 _NAMES: Final = (*ROWS, _SPRING)
 _WARM_UP_SIZE: Final = 100
 
 
-def _cells(row: Row, versions: Sequence[Installation], size: int, rounds: int) -> list[str]:
-    if row.warms_up:
-        for each in versions:
+def _measured(name: str, versions: Sequence[Installation], scale: float, rounds: int) -> EverydayRow:
+    """Measure a row. `versions` has this checkout, and then perhaps an earlier one."""
+    if name == _SPRING:
+        size, peer, goal = 1, "", GOAL_S
+        results = [[spring_test_s(each)] for each in reversed(versions)][::-1]  # this one's jars stay installed
+    else:
+        row = ROWS[name]
+        size, peer, goal = max(round(row.size * scale), 2), row.peer, row.goal
+        for each in versions if row.warms_up else ():
             row.measure(each, min(size, _WARM_UP_SIZE))
-    turns = [[row.measure(each, size) for each in versions] for _ in range(rounds)]
-    cells = []
-    for pairs in zip(*turns, strict=True):
-        own_s, peer_s = map(median, zip(*pairs, strict=True))
-        cells.append(f"{own_s:.3f} s / {peer_s:.3f} s = {own_s / peer_s:.2f}")
-    return cells
+        turns = [[row.measure(each, size) for each in versions] for _ in range(rounds)]
+        results = [[median(side) for side in zip(*pairs, strict=True)] for pairs in zip(*turns, strict=True)]
+    seconds, *earlier = ([round(each, 4) for each in result] for result in results)
+    before = earlier[0] if earlier and not math.isnan(earlier[0][0]) else []
+    return EverydayRow(name=name, size=size, peer=peer, goal=goal, seconds=seconds, before=before)
 
 
-def _print_row(*cells: object) -> None:
-    print("|", " | ".join(map(str, cells)), "|", flush=True)
+def _comparison(row: EverydayRow) -> str:
+    """Format the cells with the earlier version's result and the goal."""
+    before = row["before"]
+    earlier = "" if not before else f"{before[0] / before[1]:.2f}" if row["peer"] else f"{before[0]:.2f} s"
+    return f" {earlier} | {row['goal']:g}{'' if row['peer'] else ' s'} |"
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("patterns", nargs="*", metavar="PATTERN", help=f"names, with * for any: {', '.join(_NAMES)}")
-    parser.add_argument("--before", type=Path, metavar="CHECKOUT", help="another version, which has its own .venv")
-    parser.add_argument("--scale", type=float, default=1, help="a factor for the sizes")
-    parser.add_argument("--rounds", type=int, default=3, help="the counted rounds (default: 3)")
+    add = parser.add_argument
+    add("patterns", nargs="*", metavar="PATTERN", help=f"names, with * for any: {', '.join(_NAMES)}")
+    add("--before", type=Path, metavar="CHECKOUT", help="another version, which has its own .venv")
+    add("--scale", type=float, default=1, help="a factor for the sizes")
+    add("--rounds", type=int, default=3, help="the counted rounds (default: 3)")
+    add("--publish", action="store_true", help="store the results, which `python -m tools.docs` puts into the manual")
     options = parser.parse_args(arguments)
     names = [name for name in _NAMES if any(fnmatchcase(name, each) for each in options.patterns or ["*"])]
     if not names:
         parser.error(f"no row is named {options.patterns[0]}")
-    for name in "PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED":  # users have cached bytecode and buffered output
-        os.environ.pop(name, None)
-    print(f"Other processes use {measure.busy_cores():.2f} cores.\n")
+    busy_before = measure.busy_cores()
+    print(f"Other processes use {busy_before:.2f} cores.\n")
+    print(f"{separate_runs.EVERYDAY_HEADER} Before | Goal |\n|{' --- |' * 8}")
+    rows = []
     with ExitStack() as stack:
         versions = [Installation(ROOT, Path(sys.executable), stack)]
         if before := options.before and options.before.resolve():
-            versions.insert(0, Installation(before, before / ".venv/bin/python", stack))
-        titles = ["Work", "Records", "Peer", *(["Before"] if before else []), "klamm / peer", "Goal"]
-        _print_row(*titles)
-        _print_row(*["---"] * len(titles))
+            versions.append(Installation(before, before / ".venv/bin/python", stack))
         for name in names:
-            if name == _SPRING:
-                _print_row(name, 1, "", *(f"{spring_test_s(each):.2f} s" for each in versions), f"{GOAL_S} s")
-            else:
-                row = ROWS[name]
-                size = max(round(row.size * options.scale), 2)
-                _print_row(name, f"{size:,}", row.peer, *_cells(row, versions, size, options.rounds), row.goal)
+            rows.append(row := _measured(name, versions, options.scale, options.rounds))
+            print(separate_runs.everyday_line(row) + _comparison(row), flush=True)
+    if options.publish:
+        busy_cores = round(max(busy_before, measure.busy_cores()), 2)
+        run = Everyday(
+            date=time.strftime("%Y-%m-%d"), version=__version__, cores=os.cpu_count(), busy_cores=busy_cores, rows=rows
+        )
+        separate_runs.EVERYDAY.write_text(json.dumps(run, indent=1) + "\n", encoding="utf-8")
 
 
 if __name__ == "__main__":
+    for variable in "PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED":  # users have cached bytecode and buffered output
+        os.environ.pop(variable, None)
     main()

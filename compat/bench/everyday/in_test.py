@@ -8,6 +8,7 @@ from __future__ import annotations
 import itertools
 import json
 import sys
+import threading
 import time
 import urllib.request
 from collections.abc import Callable
@@ -18,7 +19,7 @@ from klamm.testing import Cluster
 
 _TIMEOUT_S: Final = 200
 _WAIT_S: Final = 1
-_SHORT_WAIT_S: Final = 0.2
+_SHORT_WAIT_S: Final = 0.1
 
 
 def register(registry_url: str, topic: str, kind: str, schema: str) -> None:
@@ -37,7 +38,7 @@ def _cpu_s(work: Callable[[], object]) -> float:
 def _waiting_cpu_s(cluster: Cluster, step: str, topic: str, values: list[Any]) -> float:
     """Return the CPU time of one second of waiting for a record that never comes.
 
-    A wait reads the topic once, and its failure explains itself. A shorter wait does both too, so it is subtracted.
+    A wait first reads the topic, and its failure explains itself. The second that counts lies between the two.
     """
     present = [{"value": {"id": value["id"]}} for value in values]
 
@@ -50,12 +51,15 @@ def _waiting_cpu_s(cluster: Cluster, step: str, topic: str, values: list[Any]) -
             else:
                 cluster.until(lambda: False, timeout=timeout_s)
 
-    wait(_SHORT_WAIT_S)
     began_s = time.monotonic()
-    short_cpu_s = _cpu_s(lambda: wait(_SHORT_WAIT_S))
-    short_s = time.monotonic() - began_s
-    long_cpu_s = _cpu_s(lambda: wait(short_s + _WAIT_S))
-    return (long_cpu_s - short_cpu_s) / (time.monotonic() - began_s - 2 * short_s)
+    wait(_SHORT_WAIT_S)
+    reading_s = 1.5 * (time.monotonic() - began_s)
+    waiting = threading.Thread(target=wait, args=[reading_s + _WAIT_S + _SHORT_WAIT_S])
+    waiting.start()
+    time.sleep(reading_s)
+    cpu_s = _cpu_s(lambda: time.sleep(_WAIT_S))
+    waiting.join()
+    return cpu_s
 
 
 def _run(cluster: Cluster, topic: str, step: str, values: list[Any], kind: str, schema: str) -> float:
@@ -84,7 +88,7 @@ def main() -> None:
     with Cluster(registry=True) as cluster:
         for line in sys.stdin:
             step, values, kind, schema = json.loads(line)
-            if step == "expect" and not hasattr(cluster, "expect"):  # an older version
+            if step in ("expect", "until") and not hasattr(cluster, step):  # an older version
                 print("nan", flush=True)
                 continue
             topic = f"orders-{next(numbers)}"
