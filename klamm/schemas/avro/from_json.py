@@ -89,7 +89,7 @@ class FromJson:
             raise error.at(step) from None
         finally:
             leave()
-        if not is_array and not value.keys() <= parts.keys():
+        if isinstance(value, dict) and not value.keys() <= parts.keys():
             unknown = next(name for name in value if name not in parts)
             raise MismatchError(f"{schema.full_name} has no field {unknown[:100]}")
         return parts

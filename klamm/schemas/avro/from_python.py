@@ -48,7 +48,7 @@ class FromPython(FromJson):
             yield from self.doubts(reading.branch, reading.value, path)
         elif schema.is_record or schema.of is not None:
             for step, item in value.items() if isinstance(value, dict) else enumerate(value):
-                inner = schema.of or schema.fields_by_name[step].schema
+                inner = schema.of or schema.fields_by_name[str(step)].schema
                 # A JSON scalar can only mislead if it has a logical type.
                 if isinstance(item, (dict, list, FromObject)) or inner.props or any(map(_PROPS, inner.branches)):
                     inner_path = f"{path}[{step}]" if isinstance(step, int) else f"{path}.{step}"

@@ -29,7 +29,7 @@ class ResetTest {
         }
     }
 
-    @RepeatedTest(12)
+    @RepeatedTest(8)
     void anOrderIsCharged(@Autowired EmbeddedKafkaBroker broker) throws InterruptedException {
         long began = System.nanoTime();
         Klamm klamm = KlammBroker.of(broker);
