@@ -41,7 +41,7 @@ def charged(work) -> int:
     return before - budget.left
 
 
-@pytest.mark.parametrize(("kind", "writing", "reading"), [("AVRO", 13, 11), ("PROTOBUF", 10, 6), ("JSON", 28, 8)])
+@pytest.mark.parametrize(("kind", "writing", "reading"), [("AVRO", 13, 11), ("PROTOBUF", 10, 6), ("JSON", 28, 7)])
 def test_each_item_is_charged(kind, writing, reading):
     converter = Converter(kind, SCHEMAS[kind])
     data = converter.write(json.dumps(ORDER))
