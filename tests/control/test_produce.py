@@ -1,6 +1,7 @@
 """`produce` and `end_transaction`, checked with real consumers."""
 
 import json
+import time
 from contextlib import closing
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -204,3 +205,13 @@ def test_nodes_in_child_processes():
         cluster.end_transaction(pending["transactional_id"])
         records = cluster.records("t", decode="json", where={"value": {"n": 1.1}})
         assert [(each.offset, json.dumps(each.value)) for each in records] == [(1, '{"n": 1.1}')] * 2
+
+
+def test_a_gap_does_not_hide_later_records_from_a_search_by_time(cluster):
+    now_ms = int(time.time() * 1000)
+    cluster.create_topic("rolled", config={"internal.segment.bytes": 1000})
+    cluster.produce("rolled", "old", gap=3, timestamp=now_ms - 60_000)
+    cluster.produce("rolled", "x" * 900, timestamp=now_ms)
+    with closing(Consumer(cluster.client_config | {"group.id": "g"})) as consumer:
+        (found,) = consumer.offsets_for_times([TopicPartition("rolled", 0, now_ms - 1000)], 60)
+    assert found.offset == 4

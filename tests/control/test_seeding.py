@@ -60,7 +60,7 @@ def test_they_exist_once_after_each_start_and_reset(tmp_path, brokers):
         produce(cluster, "empty", b"own")
     with Cluster(brokers=brokers, **options) as cluster:
         check(cluster, b"own")
-        cluster.reset()
+        cluster.reset(allow=["earlier-data"])
         check(cluster)
 
 

@@ -339,7 +339,8 @@ def _skip_offsets(context: NodeContext, partition: TopicPartition, count: int) -
     if not context.broker.replicas.leads(*partition):
         return False
     now_ms = context.broker.kafka_clock.time_ms()
-    batch = build_batch([], base_offset=0, last_offset=count - 1, max_timestamp=now_ms)
+    # A search by time would end in a segment whose only later timestamp is this batch's, and find no record.
+    batch = build_batch([], base_offset=0, last_offset=count - 1, max_timestamp=-1)
     context.broker.replicas.get(*partition).append_unchecked(memoryview(bytearray(batch)), now_ms)
     return True
 

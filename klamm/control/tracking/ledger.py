@@ -103,7 +103,8 @@ def add_produced(call: ControlCall, topic: str, written: Sequence[WrittenRecord]
     call.cluster.singleton(Ledger).used_topics.add(topic)
     inputs, lasts = call.scope.heir.inputs, {row["partition"]: row["offset"] for row in written if is_committed}
     for index, first in {row["partition"]: row["offset"] for row in reversed(written) if is_committed}.items():
-        inputs[topic, index] = range(inputs.get((topic, index), [first])[0], lasts[index] + 1)
+        # The offsets go back if a client has created the topic again, or if calls have overtaken each other.
+        inputs[topic, index] = range(min(inputs.get((topic, index), [first])[0], first), lasts[index] + 1)
 
 
 def inputs_of(call: ControlCall) -> dict[TopicPartition, range]:

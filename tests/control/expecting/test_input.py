@@ -5,6 +5,7 @@ from contextlib import closing
 
 import pytest
 from confluent_kafka import Consumer, ShareConsumer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
 
 from klamm.findings import Kind
 from klamm.testing import Cluster, ExpectationError
@@ -295,6 +296,18 @@ def test_a_second_stage_that_assigns_its_partitions_is_waited_for(cluster):
             second.commit(second.poll(60), asynchronous=False)
             with pytest.raises(ExpectationError, match="second has not committed"):
                 cluster.expect("orders-dlq", [], timeout=0.5)
+
+
+def test_input_in_a_topic_that_a_client_has_created_again(cluster):
+    produce(cluster, "orders-retry", "a", "b", "c")
+    cluster.produce("orders-retry", "old")
+    admin = AdminClient(cluster.client_config)
+    admin.delete_topics(["orders-retry"])["orders-retry"].result(60)
+    admin.create_topics([NewTopic("orders-retry", 1)])["orders-retry"].result(60)
+    for value in "tea", "coffee":
+        cluster.produce("orders-retry", value)
+    with member(cluster, "billing", "orders-retry"):
+        assert cluster.expect("orders-dlq", [], timeout=60) == []
 
 
 def test_a_crash_ends_it(cluster):

@@ -288,7 +288,7 @@ async def records_control(worker, partition):
     log = worker.model.partition(partition)
     deleted_before = log.start
     stable_end = (await list_offset(worker, partition, LATEST, 1)).offset if worker.world.is_calm else 0
-    records = await worker.control_on(partition, "records", partition=partition.index)
+    records = await worker.control_on(partition, "records", partition=partition.index, allow=["hidden-records"])
     log = worker.model.partition(partition)
     for record in records:
         check_record(log, record, is_committed=True)
