@@ -1,11 +1,12 @@
 package dev.klamm.spring;
 
 import dev.klamm.Klamm;
-import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
+import java.util.regex.MatchResult;
+import java.util.regex.Pattern;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.context.ConfigurableApplicationContext;
@@ -31,6 +32,7 @@ public final class ShortHeartbeats implements ContextCustomizerFactory {
     /** The consumer checks whether a heartbeat is due every 100 ms, its retry backoff, so less would gain little. */
     private static final String INTERVAL_MS = "100";
     private static final String REGISTRY = "org.springframework.kafka.config.KafkaListenerEndpointRegistry";
+    private static final Pattern ADDRESS = Pattern.compile("[^\\s,/\\[]+:\\d+");
 
     @Override
     public ContextCustomizer createContextCustomizer(Class<?> test, List<ContextConfigurationAttributes> found) {
@@ -90,15 +92,16 @@ public final class ShortHeartbeats implements ContextCustomizerFactory {
             }
         }
 
-        /** Compares only the ports, because an application may write the host as "localhost". */
         private static boolean isKlamm(Object servers) {
-            List<String> ports = ports(String.valueOf(servers));
-            return Klamm.running().stream().flatMap(cluster -> ports(cluster.bootstrapServers()).stream())
-                    .anyMatch(ports::contains);
+            List<String> addresses = addresses(String.valueOf(servers));
+            return Klamm.running().stream().flatMap(cluster -> addresses(cluster.bootstrapServers()).stream())
+                    .anyMatch(addresses::contains);
         }
 
-        private static List<String> ports(String servers) {
-            return Arrays.stream(servers.split(",")).map(each -> each.replaceAll(".*:|\\D", "")).toList();
+        /** Finds each "host:port" in a string or a printed list. An application may write the host as "localhost". */
+        private static List<String> addresses(String servers) {
+            String numeric = servers.replace("localhost", "127.0.0.1");
+            return ADDRESS.matcher(numeric).results().map(MatchResult::group).toList();
         }
     }
 }

@@ -3,6 +3,7 @@ package dev.klamm.spring;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertNull;
 
+import java.util.List;
 import java.util.Map;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.junit.jupiter.api.Test;
@@ -45,14 +46,25 @@ class ShortHeartbeatsTest {
         }
 
         @Bean
-        ConcurrentKafkaListenerContainerFactory<String, String> foreign() {
-            return factory(Map.of("bootstrap.servers", "127.0.0.1:1"));
+        ConcurrentKafkaListenerContainerFactory<String, String> foreign(EmbeddedKafkaBroker broker) {
+            return factory(Map.of("bootstrap.servers", List.of("127.0.0.1:1", "kafka.invalid:" + port(broker))));
+        }
+
+        @Bean
+        ConcurrentKafkaListenerContainerFactory<String, String> aliased(EmbeddedKafkaBroker broker) {
+            String host = broker.getBrokersAsString().startsWith("localhost") ? "127.0.0.1" : "localhost";
+            return factory(Map.of("bootstrap.servers", List.of(host + ":" + port(broker))));
+        }
+
+        private static String port(EmbeddedKafkaBroker broker) {
+            return broker.getBrokersAsString().replaceAll(".*:", "");
         }
 
         @KafkaListener(id = "plain", topics = "orders")
         @KafkaListener(id = "own", topics = "orders", properties = "heartbeat.interval.ms=1000")
         @KafkaListener(id = "modern", topics = "orders", properties = "group.protocol=consumer")
         @KafkaListener(id = "slow", topics = "orders", containerFactory = "slow")
+        @KafkaListener(id = "aliased", topics = "orders", containerFactory = "aliased", autoStartup = "false")
         @KafkaListener(id = "foreign", topics = "orders", containerFactory = "foreign", autoStartup = "false")
         void charge(String order) {
         }
@@ -69,6 +81,7 @@ class ShortHeartbeatsTest {
     @Test
     void aListenerWithoutAnIntervalGetsAShortOne() {
         assertEquals("100", interval("plain"));
+        assertEquals("100", interval("aliased"));
     }
 
     @Test
