@@ -98,12 +98,39 @@ async def test_a_topic_that_rules_have_spared_gets_a_later_fault(version) -> Non
     async with plain_node(None) as served:
         await served.create("t", 2)
         peer = Peer(served)
+        await error_code(served, peer, version, partitions=2)  # a log's first write never takes the shortcut
         for earlier in "topic=other", "topic=other", "partition=1", "topic=t,partition=1":
             set_rules(served.node.broker, failing(earlier))
             assert [await error_code(served, peer, version) for _ in range(30)] == [errors.NONE] * 30
             if "partition" not in earlier:
                 set_rules(served.node.broker, failing("topic=t"))
             assert await error_code(served, peer, version, partitions=2) == errors.NOT_ENOUGH_REPLICAS
+
+
+async def test_a_spared_topic_does_not_shield_another_in_its_request() -> None:
+    async with plain_node(None) as served:
+        await served.create("t")
+        await served.create("other")
+        peer, both = Peer(served), request(served)
+        (spared,) = both.topic_data
+        both.topic_data = [spared, type(spared)(name="other", partition_data=spared.partition_data)]
+        await peer.ask(both, 9)  # a log's first write never takes the shortcut
+        set_rules(served.node.broker, failing("topic=other"))
+        assert [await error_code(served, peer, 9) for _ in range(30)] == [errors.NONE] * 30
+        codes = {each.name: each.partition_responses[0].error_code for each in (await peer.ask(both, 9)).responses}
+        assert codes == {"t": errors.NONE, "other": errors.NOT_ENOUGH_REPLICAS}
+
+
+async def test_a_request_for_a_spared_topic_ends_the_stall_of_a_dropped_one() -> None:
+    async with plain_node(None) as served:
+        await served.create("t")
+        set_rules(served.node.broker, broker_rules(["api=Produce,topic=other,do=drop"]))
+        peer, dropped, stalled = Peer(served), request(served), served.node.broker.policies.faults.stalled
+        assert [await error_code(served, peer, 9) for _ in range(30)] == [errors.NONE] * 30
+        dropped.topic_data[0].name = "other"
+        peer.send(peer.frame(dropped, 9))
+        assert await error_code(served, peer, 9) == errors.NONE
+        assert list(stalled.values()) == [{}]
 
 
 @pytest.mark.settings("connections.max.reauth.ms")
