@@ -9,19 +9,17 @@ from typing import TYPE_CHECKING, Final
 from klamm.client.offsets import LATEST, list_offsets
 from klamm.client.topics import list_topics
 from klamm.control.errors import ControlError
-from klamm.control.node_context import NodeContext
 from klamm.control.scopes import Log
 from klamm.control.tracking.ledger import Ledger
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.uuids import uuid_bytes
 from klamm.metadata.controller.topic_names import SCHEMAS_TOPIC
-from klamm.server.topic_listing import INTERNAL_TOPICS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from klamm.control.call import ControlCall
-    from klamm.kproto.request import TopicPartition
+    from klamm.control.node_context import NodeContext
     from klamm.runtime.steps import Work
 
 _NOTING_S: Final = 2.0
@@ -49,32 +47,11 @@ def log_ends(context: NodeContext, known: Mapping[Log, int] | None = None) -> Wo
     """Return the log end offsets of the users' topics. With `known`, this does not wait for an unavailable one."""
     if known is not None:
         context = context.retrying_for(0)
-    logs = yield from _logs(context)
-    led = context.broker.replicas.led(by_id=True) if isinstance(context, NodeContext) else {}
-    ends: dict[Log, int] = {}
-    elsewhere: dict[TopicPartition, Log] = {}
-    for log in logs:
-        topic, topic_id, index = log
-        if (own := led.get((topic_id, index))) is not None:
-            ends[log] = own.log.next_offset
-        else:
-            ends[log], elsewhere[topic, index] = (known or {}).get(log, 0), log
-    asking = list_offsets(elsewhere, LATEST, is_partial=known is not None, is_replicated=False)
-    return ends | {elsewhere[key]: end.offset for key, end in (yield from context.run(asking)).items()}
-
-
-def _logs(context: NodeContext) -> Work[list[Log]]:
-    """Return the logs of the users' topics, sorted. Only Apache Kafka has to be asked for them."""
-    topics: list[tuple[str, bytes, int]]
-    if isinstance(context, NodeContext):
-        images = context.broker.metadata.image.topics.by_name.values()
-        topics = [(each.name, each.topic_id, len(each.partitions)) for each in images]
-    else:
-        listed = yield from context.run(list_topics())
-        topics = [(each.name, uuid_bytes(each.topic_id), len(each.partitions)) for each in listed]
-    return [
-        Log(name, topic_id, index)
-        for name, topic_id, count in sorted(topics)
-        if name not in INTERNAL_TOPICS and name != SCHEMAS_TOPIC
-        for index in range(count)
-    ]
+    logs = {
+        (topic.name, row.index): Log(topic.name, uuid_bytes(topic.topic_id), row.index)
+        for topic in (yield from context.run(list_topics()))
+        if not topic.is_internal and topic.name != SCHEMAS_TOPIC
+        for row in topic.partitions
+    }
+    ends = yield from context.run(list_offsets(logs, LATEST, is_partial=known is not None, is_replicated=False))
+    return {log: ends[key].offset if key in ends else (known or {}).get(log, 0) for key, log in logs.items()}
