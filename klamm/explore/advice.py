@@ -70,7 +70,7 @@ _CHECK_WRITES: Final = _Fix(
     {
         "librdkafka": "In librdkafka, flush() does not raise: the error goes only to the delivery callback.",
         "java": "In Java, flush() does not throw: the error goes only to the future and the callback of send().",
-        "kafka-python": "In kafka-python, flush() does not raise: the error goes only to the future of send().",
+        "kafka-python": "In kafka-python, only get() on the future of send() raises the error, and not flush().",
         "aiokafka": "In aiokafka, the error comes from send_and_wait(), or from the future that send() returns.",
         "franz-go": "In franz-go, the error comes from ProduceSync, or goes to the promise.",
         "sarama": "In Sarama, the error comes from a SyncProducer, or goes to the Errors() channel.",

@@ -190,7 +190,7 @@ class Explanation:
             if not self._difference.unknown:
                 return f"The application did not write {self._to_topics}, but has accepted records that klamm added."
             others = _topics_of(self._difference.unknown)
-            return f"The application did not write {self._to_topics}, but wrote other records to {others}."
+            return f"The application did not write {self._to_topics}, but wrote records with other content to {others}."
         return "The application wrote other records than in the clean runs."
 
     def _halt(self, reason: Reason) -> str:

@@ -93,6 +93,19 @@ def test_two_steps(klamm_cluster):
         klamm_cluster.expect("invoices", [{}, {}], timeout=60)
 
 
+RUNS = []
+
+
+def test_passes_once(klamm_cluster):
+    RUNS.append(None)
+    assert len(RUNS) == 1, "the second run"
+    test_fixed_command(klamm_cluster)
+
+
+def test_is_interrupted(klamm_cluster):
+    raise KeyboardInterrupt
+
+
 def test_random_names(klamm_cluster):
     orders, invoices, group = (f"{name}-{uuid.uuid4()}" for name in ("orders", "invoices", "billing"))
     klamm_cluster.produce(orders, values=ORDERS)

@@ -39,9 +39,9 @@ class _KeepsWriting(Exception):
 
 
 class Exploration:
-    """`repeat` runs the test once with a follower, and returns whether the test has passed."""
+    """`repeat` runs the test once with a follower, and returns its failure, or "" if it has passed."""
 
-    def __init__(self, script: Script, policy: Policy, repeat: Callable[[Follower], bool]) -> None:
+    def __init__(self, script: Script, policy: Policy, repeat: Callable[[Follower], str]) -> None:
         self._script = script
         self._repeat = repeat
         # The test's own pauses are no sign that the application is stuck.
@@ -54,13 +54,13 @@ class Exploration:
         own_inputs: Sequence[str] = ()
         while len(runs) < _CLEAN_RUNS:
             repetition = Repetition(self._options, NOT_YET_KNOWN, self._script, lambda run: _clean_run(run, runs))
-            has_passed = self._repeat(repetition)
+            failure = self._repeat(repetition)
             error = repetition.result.exception() if repetition.result.done() else None
             if isinstance(error, _KeepsWriting):  # repeat the run, and ignore those topics
                 self._options = self._options._replace(ignored=error.topics)
                 continue
-            if not has_passed or not repetition.result.done():
-                raise ExploreError("it fails when it is repeated without a fault")
+            if failure or not repetition.result.done():
+                raise ExploreError(f"it fails when it is repeated without a fault: {failure or 'it has ended early'}")
             run, own_inputs = repetition.result.result()
             runs.append(run)
         behaviour, expectation = clean_runs.combine(runs, self._options)

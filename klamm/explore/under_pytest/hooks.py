@@ -93,7 +93,7 @@ class Explorer:
             return _Result("No fault applies: no client reads what the test writes, or writes an output.\n", False)
         if not script.has_application:
             return _Result(f"--klamm-replay: there is no fault {self._replay} for this test; its faults are none", True)
-        exploration = Exploration(script, self._policy, lambda follower: _has_passed(self._repeat(item, follower)))
+        exploration = Exploration(script, self._policy, lambda follower: _failure_in(self._repeat(item, follower)))
         try:
             baseline = exploration.learn()
         except (ExploreError, testing.ClusterError) as error:
@@ -154,8 +154,10 @@ class Explorer:
         if self._fails_as_untested and not is_worker and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
-    def pytest_terminal_summary(self, terminalreporter: Any) -> None:
-        if not self._has_explored:
+    def pytest_terminal_summary(self, terminalreporter: Any, exitstatus: int) -> None:
+        if exitstatus == pytest.ExitCode.INTERRUPTED:
+            self._results.append("The run was interrupted. The findings of an unfinished test are in its output above.")
+        elif not self._has_explored:
             self._results.append("No test was explored: only tests that use klamm's fixtures and pass can be.")
         if self._fails_as_untested:
             self._results.append("The exploration has failed: no test's output was judged, so nothing was tested.")
@@ -163,6 +165,14 @@ class Explorer:
         if self._results:
             terminalreporter.section("klamm explore")
             terminalreporter.write_line("\n".join(self._results))
+
+
+def _failure_in(reports: list[pytest.TestReport]) -> str:
+    """Return the first line of the error of a test that has not passed, or ""."""
+    if _has_passed(reports):
+        return ""
+    crashes = (getattr(report.longrepr, "reprcrash", None) for report in reports)
+    return next((crash.message.partition("\n")[0] for crash in crashes if crash), "") or "it has not passed"
 
 
 def _has_passed(reports: list[pytest.TestReport]) -> bool:
