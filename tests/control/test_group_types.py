@@ -390,7 +390,7 @@ def test_a_restart_applies_only_the_edited_settings_of_a_group(tmp_path, caplog)
         assert cluster.offsets("g")["partitions"][0]["offset"] == 0
         assert "group g keeps share.auto.offset.reset=earliest in place of latest" in caplog.text
         assert "group h exists, and keeps its type share in place of classic" in caplog.text
-        cluster.reset(keep=["settings"])
+        cluster.reset(keep=["settings"], allow=["earlier-data"])
         assert own_settings(cluster, "g") == changed | EARLIEST
         cluster.reset()
         assert (own_settings(cluster, "g"), types_of(cluster)) == (changed, {"g": "share", "h": "classic"})

@@ -69,7 +69,7 @@ def test_a_copy_without_its_first_node_runs_beside_the_original(static, tmp_path
     shutil.rmtree(copy / "node-1")
     with Cluster(brokers=3, data_dir=static) as original, Cluster(brokers=3, data_dir=copy) as other:
         assert records(original.bootstrap_servers) == 1
-        original.reset()
+        original.reset(allow=["earlier-data"])
         assert records(other.bootstrap_servers) == 1
     assert (copy / "node-1/data").exists() == (copy / "node-2/data").exists()
 
