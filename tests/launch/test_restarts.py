@@ -16,6 +16,7 @@ from klamm.client.blocking import Client
 from klamm.launch.directories import ClusterDirectory
 from klamm.launch.node import NodeInProcess
 from klamm.launch.plan import plan_cluster
+from klamm.launch.ports import Ports
 from klamm.launch.spec import ClusterSpec
 from klamm.server import start_watch
 from klamm.testing import Cluster, ClusterError
@@ -119,14 +120,17 @@ def test_feature_levels_of_a_later_start_cause_a_warning(tmp_path, caplog):
     assert "metadata.version is 27, not" in caplog.text
 
 
-async def test_a_follower_that_starts_alone_says_what_it_waits_for(filled, tmp_path, caplog, monkeypatch):
+async def test_a_follower_that_starts_alone_says_what_it_waits_for(filled, tmp_path, caplog, monkeypatch, request):
     monkeypatch.setattr(start_watch, "FIRST_MS", 10)
     copy = shutil.copytree(filled, tmp_path / "d")
-    plan = plan_cluster(ClusterSpec(3, data_dir=str(copy), port=0), {})
+    ports = Ports(is_for_test=True)  # otherwise a parallel test could get one before the node listens
+    request.addfinalizer(ports.release)
+    plan = plan_cluster(ClusterSpec(3, data_dir=str(copy), port=0), {}, ports)
     leader = json.loads((copy / "node-1/data/__cluster_metadata-0/quorum-state").read_text())["leaderId"]
     with plan.open_directory():
         starting = asyncio.ensure_future(NodeInProcess(plan.nodes[leader % 3]).start())
-        await eventually(lambda: "a majority of the controllers 1, 2, 3 must be running" in caplog.text)
+        text = "a majority of the controllers 1, 2, 3 must be running"
+        await eventually(lambda: text in caplog.text, lambda: starting)
         starting.cancel()
         await asyncio.wait([starting])
 

@@ -168,7 +168,7 @@ _PARAMETERS = {
     **{key: {"topic": "t"} for key in ["/api/records", "/api/export", "/api/groups"]},
     "/api/record": {"topic": "t", "partition": 0, "offset": 1},
     "/api/transactions": {"topic": "t", "partition": 0, "offsets": 1},
-    "/api/group": {"id": "g"},
+    **{key: {"id": "g"} for key in ["/api/group", "/api/group/stuck"]},
     "/api/rebalances": {"group": "g"},
     "/api/broker/settings": {"id": 1},
 }
