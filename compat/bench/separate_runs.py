@@ -63,21 +63,21 @@ _RECORD_PATH: Final = """\
 ## Compaction, controls and commands
 
 `python -m compat.bench.record_path` measured the CPU time of work that handles each record or partition, on an idle
-machine with 2 cores. It ran klamm 0.6.0 with its C extension. A ratio above 1 means that klamm needs more CPU time than
+machine with 2 cores. It ran klamm 0.7.0 with its C extension. A ratio above 1 means that klamm needs more CPU time than
 the peer.
 
 | Work | Peer | klamm | The peer | Ratio |
 | --- | --- | ---: | ---: | ---: |
-| compaction of 1,000,000 records | Kafka | 0.40 s | 0.72 s | 0.55 |
-| compaction of 400,000 records with zstd | Kafka | 0.25 s | 0.38 s | 0.65 |
-| librdkafka follows 1,000 mostly idle partitions | Kafka | 0.24 s | 0.36 s | 0.66 |
-| `cluster.produce`, 100,000 records | confluent-kafka | 0.65 s | 0.29 s | 2.21 |
-| `cluster.records`, 100,000 records | confluent-kafka | 0.10 s | 0.08 s | 1.27 |
-| `cluster.records(where=...)`, 100,000 records | confluent-kafka | 0.21 s | 0.25 s | 0.83 |
-| `consume`, 200,000 records | kcat | 0.19 s | 0.16 s | 1.22 |
-| filter by a word, 200,000 records | kcat | 0.18 s | 0.15 s | 1.19 |
-| filter by a field, 200,000 records | kcat | 0.56 s | 0.46 s | 1.23 |
-| `copy`, 200,000 records | kcat | 0.48 s | 0.24 s | 2.04 |
+| compaction of 1,000,000 records | Kafka | 0.71 s | 0.93 s | 0.76 |
+| compaction of 400,000 records with zstd | Kafka | 0.45 s | 0.57 s | 0.80 |
+| librdkafka follows 1,000 mostly idle partitions | Kafka | 0.55 s | 0.67 s | 0.82 |
+| `cluster.produce`, 100,000 records | confluent-kafka | 1.05 s | 0.56 s | 1.87 |
+| `cluster.records`, 100,000 records | confluent-kafka | 0.21 s | 0.15 s | 1.37 |
+| `cluster.records(where=...)`, 100,000 records | confluent-kafka | 0.42 s | 0.48 s | 0.87 |
+| `consume`, 200,000 records | kcat | 0.39 s | 0.25 s | 1.58 |
+| filter by a word, 200,000 records | kcat | 0.40 s | 0.22 s | 1.80 |
+| filter by a field, 200,000 records | kcat | 1.11 s | 0.76 s | 1.46 |
+| `copy`, 200,000 records | kcat | 1.40 s | 0.36 s | 3.91 |
 
 Each record has a key and about 100 bytes of JSON. A figure is the median of three alternating rounds, after a warm-up
 round. Kafka gets two more warm-up rounds, and its JIT compiler is not counted.
@@ -86,7 +86,22 @@ round. Kafka gets two more warm-up rounds, and its JIT compiler is not counted.
   records, in batches of up to 2,000. The consumer receives 300 records, one at a time.
 - **Beside confluent-kafka,** the time is that of the test's process and of the broker, which is klamm on both sides.
 - **Beside kcat,** only the commands' time counts, including their startup. kcat filters through grep or jq. Its copy is
-  a pipe of two kcats, which keeps no headers.
+  a pipe of two kcats, which keeps no headers."""
+_MEMORY: Final = """\
+## Memory of reading and writing
+
+`python -m compat.bench.route_memory` measured the peak of the anonymous memory in MB with klamm 0.7.0, for records of
+500 bytes. For the broker, a figure is its growth during the work. A row has the highest figures of its variants.
+
+| Work | 10,000 records | 100,000 records |
+| --- | ---: | ---: |
+| the command `produce` | 28 | 28 |
+| the command `copy` | 23 | 25 |
+| the command `consume` | 22 | 23 |
+| the command `log dump` | 17 | 17 |
+| the broker, for a REST request that reads records | 2 | 2 |
+| the broker, for a REST v3 stream that writes them | 39 | refused, as larger than 16 MiB |
+| the broker, for an export from the console | 33 | 38 |
 """
 
 
@@ -135,8 +150,6 @@ def everyday_line(row: EverydayRow) -> str:
 
 
 def _everyday_sections() -> list[str]:
-    if not EVERYDAY.exists():
-        return []
     run: Everyday = json.loads(EVERYDAY.read_text(encoding="utf-8"))
     conditions = (
         f"klamm {run['version']} was measured on {run['date']}, on {run['cores']} cores. Other processes used "
@@ -181,4 +194,5 @@ def sections() -> list[str]:
         _CONTAINERS,
         *_everyday_sections(),
         _RECORD_PATH,
+        _MEMORY,
     ]
