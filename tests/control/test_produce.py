@@ -14,6 +14,7 @@ from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.serialization import SerializationContext
 from kafka.partitioner.default import murmur2
 
+from compat.harness.waiting import wait_until
 from klamm.testing import Cluster, ControlError
 from tests.cluster_settings import LONG_TIMEOUTS
 from tests.control.members import member
@@ -207,11 +208,23 @@ def test_nodes_in_child_processes():
         assert [(each.offset, json.dumps(each.value)) for each in records] == [(1, '{"n": 1.1}')] * 2
 
 
-def test_a_gap_does_not_hide_later_records_from_a_search_by_time(cluster):
+def test_a_gap_does_not_keep_a_segment_from_compaction():
+    config = {"cleanup.policy": "compact", "max.compaction.lag.ms": 3_600_000, "min.cleanable.dirty.ratio": 1}
+    with Cluster() as cluster:
+        cluster.create_topic("lagging", config=config)
+        cluster.produce("lagging", values=["1", "2"], key="k", gap=3)
+        cluster.advance("2h")
+        cluster.produce("lagging", "3", key="z")
+        cluster.advance("2h")
+        wait_until(lambda: [each.value for each in cluster.records("lagging")] == [b"2", b"3"])
+
+
+@pytest.mark.parametrize("is_first", [True, False])
+def test_a_gap_does_not_hide_later_records_from_a_search_by_time(cluster, is_first):
     now_ms = int(time.time() * 1000)
     cluster.create_topic("rolled", config={"internal.segment.bytes": 1000})
-    cluster.produce("rolled", "old", gap=3, timestamp=now_ms - 60_000)
-    cluster.produce("rolled", "x" * 900, timestamp=now_ms)
+    cluster.produce("rolled", "old", gap=3 * is_first, timestamp=now_ms - 60_000)
+    cluster.produce("rolled", "x" * 900, gap=3 * (not is_first), timestamp=now_ms)
     with closing(Consumer(cluster.client_config | {"group.id": "g"})) as consumer:
         (found,) = consumer.offsets_for_times([TopicPartition("rolled", 0, now_ms - 1000)], 60)
     assert found.offset == 4

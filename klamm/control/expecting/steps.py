@@ -46,7 +46,7 @@ async def expect(
 ) -> list[DecodedRecord]:
     """Assert the records. With `only_waits`, accept any, because `klamm explore` judges them by itself.
 
-    It still waits for the input then, because the test's next input may depend on that.
+    It then waits only until the input is delivered: after a refused commit, the next one needs the next input.
     """
     if reason := invalid_name_reason(topic):
         raise ControlError(BAD_ARGUMENT, f"expect needs the name of one topic. {reason}")
@@ -55,7 +55,8 @@ async def expect(
     try:
         await call.retry(lambda: _check_count(output, read))
         if not during:
-            await call.retry(lambda: _check_input(call, output, read))
+            find_gap = _delivery_gap if records or only_waits else _commit_gap
+            await call.retry(lambda: _check_input(partial(find_gap, call, topic), read))
         else:
             await hold(call, during, lambda _: read())
         if only_waits:
@@ -93,8 +94,8 @@ async def _check_count(output: Output, read: Callable[[], Awaitable[None]]) -> N
         raise NotYet(reason if topic_id else f"topic {output.topic} does not exist")
 
 
-async def _check_input(call: ControlCall, output: Output, read: Callable[[], Awaitable[None]]) -> None:
-    if gap := await (_delivery_gap if output.expected else _commit_gap)(call, output.topic):
+async def _check_input(find_gap: Callable[[], Awaitable[str]], read: Callable[[], Awaitable[None]]) -> None:
+    if gap := await find_gap():
         await read()
         raise NotYet(gap)
 

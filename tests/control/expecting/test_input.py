@@ -234,15 +234,13 @@ def test_a_shared_fixtures_input_is_no_evidence_for_a_topic_that_it_has_filled(p
     processed.expect("orders-dlq", [{"value": "more poison"}], timeout=60)
 
 
-def test_an_explored_test_waits_for_the_commit_whatever_the_topic_has(cluster):
+def test_an_explored_test_waits_for_the_delivery_whatever_the_topic_has(cluster):
     produce(cluster, "orders-dlq", "a duplicate")
     cluster.produce("orders", "tea")
     stage, arguments = Stage(cluster, "manual"), {"topic": "orders-dlq", "records": [], "only_waits": True}
-    with cluster.run(stage.run):
-        assert stage.has_record.wait(60)
-        with pytest.raises(ExpectationError, match="billing has not committed"):
-            cluster.control("expect", timeout=0.5, **arguments)
-        stage.gate.set()
+    with pytest.raises(ExpectationError, match="nobody has read"):
+        cluster.control("expect", timeout=0.5, **arguments)
+    with cluster.run(stage.run):  # it never commits
         assert cluster.control("expect", timeout=60, **arguments) == []
 
 
