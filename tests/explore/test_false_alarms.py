@@ -37,7 +37,6 @@ def test_the_corrected_application_survives_the_faults_that_found_its_bugs(proje
 def test_the_corrected_application_loses_nothing(project):
     status, found = verdicts(project, *BILLING, "fixed")
     assert status == 0
-    assert found.pop("missing-field:orders") == "stuck"  # it needs both fields, which is only a note
     assert {*found.values()} == {"passed", "duplicated", "crashed"}
     assert (found["refused-write:invoices"], found["second-member"]) == ("crashed", "passed")
 
