@@ -158,7 +158,7 @@ class Coordinator:
         if self._address is None or self._sent_image is None:
             return False
         images = [m.node.metadata.image for m in self._client.cluster.machines.values() if m.node is not None]
-        newest = max(images, key=lambda image: image.offset)
+        newest = max(images, key=lambda image: image.offset, default=self._sent_image)  # all may be down
         return self._host_in(self._sent_image) == self._address[0] != self._host_in(newest)
 
     def _host_in(self, image: MetadataImage) -> str | None:

@@ -43,7 +43,7 @@ async def committed_offsets(
     """The offsets from which `member` continues; None: those that are visible, also while others are pending.
 
     Raises RetriableFailure. A coordinator that is cut off responds with old offsets until it knows that it is
-    replaced, as in Kafka. Members do not meet that, as they have joined there.
+    replaced, as in Kafka. A member can meet that too, because its producer finds the coordinator by itself.
     """
     least = {key: ledger.least(key, is_stable=member is not None) for key in keys}
     rows = OffsetFetchRequest.OffsetFetchRequestGroup
@@ -65,7 +65,7 @@ async def committed_offsets(
         for topic in found.topics
         for part in topic.partitions
     }
-    if member is None and any(offset < least[key] for key, offset in offsets.items()) and coordinator.is_replaced():
+    if any(offset < least[key] for key, offset in offsets.items()) and coordinator.is_replaced():
         coordinator.forget()
         raise RetriableFailure("the coordinator has been replaced")
     for key, offset in offsets.items():
