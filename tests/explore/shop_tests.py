@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 TESTS = """
-import json, sys, threading, time, uuid
+import functools, json, sys, threading, time, uuid
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
@@ -97,6 +97,9 @@ RUNS = []
 
 
 def test_passes_once(klamm_cluster):
+    from klamm.explore.under_pytest import exploration
+
+    exploration.Options = functools.partial(exploration.Options, start_timeout_s=3600)  # a needless wait now hangs
     RUNS.append(None)
     assert len(RUNS) == 1, "the second run"
     test_fixed_command(klamm_cluster)

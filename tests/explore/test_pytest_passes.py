@@ -20,7 +20,7 @@ def test_a_duplicate_does_not_end_a_test_at_its_first_expect(tmp_path):
     assert status == 0 and "1 fault: 1 duplicated" in output, output
 
 
-def test_a_test_that_fails_only_when_repeated_shows_its_error(tmp_path):
+def test_a_test_that_fails_only_when_repeated_shows_its_error_at_once(tmp_path):
     _, output = run_pytest(tmp_path, "--klamm-explore", "-k", "test_passes_once")
     assert "repeated without a fault: AssertionError: the second run" in output, output
 

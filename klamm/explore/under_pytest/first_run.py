@@ -65,7 +65,7 @@ class Follower(Watcher):
     def begin(self) -> None:
         """Call this when the fixtures have arranged their part, just before the test function."""
 
-    def end(self) -> None:
+    def end(self, *, has_passed: bool) -> None:
         """Call this as soon as the test function has ended, unless the user has interrupted it."""
 
     def finish(self) -> None:

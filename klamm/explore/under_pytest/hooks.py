@@ -130,7 +130,7 @@ class Explorer:
             self._follower.begin()
         outcome = yield
         if self._follower is not None and not (outcome.excinfo and outcome.excinfo[0] is KeyboardInterrupt):
-            self._follower.end()
+            self._follower.end(has_passed=not outcome.excinfo)
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_teardown(self) -> None:

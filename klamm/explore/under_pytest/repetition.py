@@ -61,9 +61,11 @@ class Repetition(Follower, Generic[R]):
             self._thread.start()
             self._run.has_begun.wait()
 
-    def end(self) -> None:
+    def end(self, *, has_passed: bool) -> None:
         self._over.set()
-        self._wait_for_the_search()
+        # A clean run is useless once its test has failed, and may wait a minute for an application that never starts.
+        if has_passed or self._behaviour.is_known:
+            self._wait_for_the_search()
 
     def finish(self) -> None:
         self._over.set()
