@@ -196,9 +196,10 @@ def test_delegation_tokens(tools: Tools, tmp_path: Path, monkeypatch: pytest.Mon
         for line in TOKEN_COMMANDS.splitlines():
             results = []
             for kind in KINDS:
-                status, text = result_of(
-                    kind, tools, f"kafka-delegation-tokens {line}".replace("HMAC", hmacs[kind]), where
-                )
+                # The HMAC stays out of the line, where result_of would replace the N of a random "+N/".
+                hmac = ["--hmac", hmacs[kind]] if "HMAC" in line else []
+                command = f"kafka-delegation-tokens {line}".replace(" --hmac HMAC", "")
+                status, text = result_of(kind, tools, command, where + hmac)
                 hmacs[kind] = hmacs[kind] or re.findall(_HMAC, text)[0]
                 text = re.sub(rf"{_HMAC}|(?<![\w-])[\w-]{{22}}(?=\s)|\d{{4}}-[\d-]+T[\d:]+", "X", text)
                 results.append(comparable(kind, (status, text)))
