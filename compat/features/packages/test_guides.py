@@ -1,18 +1,21 @@
 """Tests the installation that the Java, Node and Go guides describe.
 
-The three guides share the home and a copy of the checkout, so the archive is built once. `-s` prints the commands, the
-seconds and the megabytes until the first green test; to measure one guide alone, add `-k 'green and java'`.
+The guides, and those of the last release, share the home and a copy of the checkout. So the archive is built once, and
+Maven and Go fill their caches once. `-s` prints the commands, the seconds and the megabytes until the first green test;
+to measure one guide alone, add `-k 'green and java'`.
 """
 
 import os
 import re
 import time
+import tomllib
 import zipfile
 
 import pytest
 
 from compat.features.packages.guides import GREEN, fresh_home, script_of, shell
 from compat.harness.kafka_jars import ROOT
+from compat.promises.manual import check, released, skip_if_current
 from klamm import __version__
 
 pytestmark = [pytest.mark.needs("mvn", "node", "go", "git"), pytest.mark.timeout(900)]
@@ -50,6 +53,20 @@ def test_the_first_test_is_green(home, guide):
     assert re.search(GREEN[guide], output), output
     if guide == "java":
         check_jars(home / ".m2/repository/dev/klamm")
+
+
+@pytest.mark.parametrize("guide", GREEN)
+def test_the_last_releases_first_test_passes(home, guide, tmp_path):
+    version = tomllib.loads(released("pyproject.toml"))["project"]["version"]
+
+    def extract(text):
+        return script_of(text.replace(version, __version__))[1]  # every upgrade changes the version in a build
+
+    def run(script, folder):
+        assert re.search(GREEN[guide], shell(home, folder.name + guide, script))
+
+    skip_if_current(f"docs/guides/{guide}.md", extract)
+    check(f"docs/guides/{guide}.md", extract, run, tmp_path)
 
 
 @pytest.mark.parametrize(
