@@ -20,8 +20,8 @@ from typing import NamedTuple
 from tests import times
 from tests.tiers import UNRECORDED, shares_of
 
-WORKERS = min((os.cpu_count() or 1) + 2, 8)
-"""How many processes run at a time. They are more than the cores, because tests wait for half of their time."""
+WORKERS = min((os.cpu_count() or 1) + 3, 8)
+"""How many processes run at a time. They are more than the cores, because tests wait for about 60 % of their time."""
 PRINTED_TESTS = 10
 NO_TESTS = 5
 """The status of pytest if its options select none of these files' tests."""
