@@ -105,7 +105,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--budget", metavar="DURATION", help="go on with faults at later requests until this much time has passed")
     for name, text in _TIMES.items():
         add(_option(name), metavar="DURATION", help=f"{text} (default: {defaults[f'{name}_s']:g} s)")
-    parser.add_argument("words", nargs="*", metavar="COMMAND", help="the application's command, after --")
+    parser.add_argument("words", nargs="*", metavar="COMMAND", help="the application's command, after -- (no shell)")
 
 
 def _option(name: str) -> str:
