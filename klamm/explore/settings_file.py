@@ -14,6 +14,7 @@ from klamm.system.text_files import decode_text, read_limited
 from klamm.testing.applications.supervisor import command_words
 
 _PATHS: Final = ("seed", "accept", "json", "html")
+"""The keys whose values are paths. A relative path starts at the TOML file's directory."""
 _VALUES: Final = (
     "input", "items", "output", "check", "before", "jobs", "port", "engine", "start-timeout", "quiet", "patience",
     "outage", "budget",

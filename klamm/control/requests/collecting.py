@@ -1,7 +1,8 @@
 """Collects the raw request logs of a cluster's brokers, wherever they run and whether or not they are running.
 
 A broker in this process keeps its recorder across restarts, and the recorder is read directly. The log of a broker in a
-child process is copied over the pipe one block at a time, and is moved here before that process is stopped.
+child process is copied over the pipe one block at a time, and is moved here before that process is stopped. So the
+requests during its shutdown are missing, and the log is lost if the process crashes or is killed from outside.
 """
 
 from __future__ import annotations

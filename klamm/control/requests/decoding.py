@@ -131,7 +131,8 @@ class EntryDecoder:
     def _session_topics(self, key: tuple[int, int], request: dict[str, Any], form: PlainForm) -> dict[str, None]:
         """Apply a fetch request to its session, and return the session's topics.
 
-        An incremental fetch names only the partitions that have changed, so often none.
+        An incremental fetch names only the partitions that have changed, so often none. If `since`, a reset or an
+        eviction hides the start of the session, the result can therefore lack its idle topics.
         """
 
         def name(row: dict[str, Any]) -> str:

@@ -7,6 +7,9 @@ would accept that as the commit of an admin client, and the group would skip new
 Only the connection tells such a commit from an admin client's, so the fence applies to the members' connections
 (`MemberConnections`). A former member that has switched to `assign` sends the same commit legitimately, so the fence
 spares the clients that are known not to commit an old position on their own.
+
+On Kafka with TLS, klamm cannot read commits, so there is no fence. Turn off aiokafka's auto-commit there, or create a
+new consumer for each test.
 """
 
 from __future__ import annotations

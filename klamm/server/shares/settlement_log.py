@@ -85,6 +85,9 @@ class SettlementRecorder:
 
     Members also acquire transaction markers and the gaps that compaction has left. The recorder finds those when they
     are fetched, because the partition may have lost the batches by the time that a test asks.
+
+    A record of an aborted transaction counts if the group has received it. `share.isolation.level=read_committed`
+    prevents that.
     """
 
     def __init__(self, log: SettlementLog, key: SharePartitionKey, clock: Clock) -> None:

@@ -56,6 +56,7 @@ class Actions:
         self.count = 0
         self.left = 0
         self.lost_outcomes = 0
+        """The number of transactions that were aborted because no file shows their outcome."""
         self._tell = tell
 
     def do(self, action: Action, work: Callable[[], object]) -> None:

@@ -10,7 +10,10 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 
-/** Removes unpacked archives that have not been used for a week. {@link Archive} describes the cache's layout. */
+/**
+ * Removes unpacked archives that have not been used for a week, unless their Python is still running. A use of a
+ * read-only cache does not count, because it cannot be noted there. {@link Archive} describes the cache's layout.
+ */
 final class UnusedArchives {
     private static final Duration UNUSED = Duration.ofDays(7);
     private static final String PYTHON = "[^/]+/python/(bin/python3|python\\.exe)";
