@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from klamm.client.operation import Denied
-from klamm.client.producing import may_be_stored
+from klamm.client.producing import cause_in, may_be_stored
 from klamm.kproto.errors import KafkaError
 from klamm.record_tools.number_sets import EVERY_NUMBER, NumberSet
 from klamm.system.calls import SYSTEM
@@ -129,7 +129,7 @@ class LineProducer:
             raise KeyboardInterrupt
 
     def _settle(self, numbers: list[int], results: Results, end: int) -> None:
-        """Count the results of the lines before `end`. Raises KafkaError for the first line that has failed."""
+        """Count the results of the lines before `end`. Raises KafkaError for the line that has caused a failure."""
         failed: dict[int, KafkaError] = {}
         for number, result in zip(numbers, results, strict=True):
             if isinstance(result, KafkaError):
@@ -143,9 +143,9 @@ class LineProducer:
         self._next_line = min(failed, default=end)
         self.in_doubt = [number for number, error in failed.items() if may_be_stored(error)]
         if failed:
-            error = failed[self._next_line]
+            index, error = cause_in(results)
             message = error.named_message if isinstance(error, Denied) else error.message
-            raise KafkaError(error.code, f"{self.noun} {self._next_line}: {message}")
+            raise KafkaError(error.code, f"{self.noun} {numbers[index]}: {message}")
 
 
 class StopSignals:

@@ -5,7 +5,7 @@ The package docstring lists what the driver returns for each value.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from klamm.kproto import errors
@@ -150,6 +150,14 @@ class Denied(KafkaError):
         self.args = (f"{errors.name_of(code)}: {self.named_message}",)
 
 
+class InvalidBatch(KafkaError):
+    """A batch was refused because of single records. `reasons` has the message for each, by its index in the batch."""
+
+    def __init__(self, code: int, message: str, record_errors: Iterable[Any]) -> None:
+        super().__init__(code, message)
+        self.reasons = {each.batch_index: each.batch_index_error_message or message for each in record_errors}
+
+
 def naming(error: KafkaError, *, topic: str | None = None, group: str | None = None) -> KafkaError:
     """Return a `Denied` if the error denies access to this topic or group, and otherwise the error itself."""
     name = {"topic": topic, "group": group}.get(_RESOURCE_KINDS.get(error.code, ""))
@@ -166,5 +174,7 @@ def check(*parts: Any) -> None:
 def error_of(part: Any) -> KafkaError:
     """Build the KafkaError for a response or a part of one, using the broker's error message if there is one."""
     error = KafkaError(part.error_code, getattr(part, "error_message", None) or None)
+    if record_errors := getattr(part, "record_errors", None):
+        return InvalidBatch(error.code, error.message, record_errors)
     name = getattr(part, "resource_name", None) or getattr(part, "name", None)
     return naming(error, topic=name, group=name)

@@ -8,7 +8,7 @@ from functools import partial
 from itertools import count
 from typing import Any, Final
 
-from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, Offload, Operation, Send, check
+from klamm.client.operation import ANY_BROKER, TIMEOUT_MS, Backoff, InvalidBatch, Offload, Operation, Send, check
 from klamm.client.partitioners import HASHES, JAVA
 from klamm.client.routing import (
     COORDINATOR_MOVED,
@@ -76,7 +76,13 @@ Results = list[Appended | KafkaError]
 
 
 class NotSent(KafkaError):
-    """The result of a record that was held back, because an earlier record of its partition had failed."""
+    """The result of a record that has failed only because of an earlier one of its partition, or one in its batch."""
+
+
+def cause_in(results: Sequence[object]) -> tuple[int, KafkaError]:
+    """Return the index and error of the first record that has failed by itself. At least one must have failed."""
+    failures = ((index, each) for index, each in enumerate(results) if isinstance(each, KafkaError))
+    return min(failures, key=lambda failure: isinstance(failure[1], NotSent))
 
 
 def may_be_stored(error: KafkaError) -> bool:
@@ -268,8 +274,8 @@ class Producer:
                     results[number] = not_sent
             while queue and row.code in LEADER_MOVED | NO_RESPONSE:  # fail queued batches, which would time out too
                 numbers += queue.pop().numbers
-            for number in numbers:
-                results[number] = row
+            for position, number in enumerate(numbers):
+                results[number] = _result_in_batch(row, position) if isinstance(row, InvalidBatch) else row
         return row.code not in _TOO_LARGE
 
     def _batches(self, records: Sequence[NewRecord], now_ms: int) -> Operation[dict[TopicPartition, deque[_Batch]]]:
@@ -328,6 +334,12 @@ class Producer:
             base_sequence=sequence,
             transactional=self._transaction is not None,
         )
+
+
+def _result_in_batch(error: InvalidBatch, position: int) -> KafkaError:
+    if position in error.reasons:
+        return KafkaError(error.code, error.reasons[position])
+    return NotSent(error.code, "The record is not stored, because another record of its batch is invalid.")
 
 
 def record_size(record: Record | NewRecord) -> int:

@@ -17,7 +17,7 @@ from klamm.client.operation import unobserved
 from klamm.client.partitioners import JAVA
 from klamm.client.permissions import MAY_WRITE, with_permissions
 from klamm.client.positions import Located, locate_in_log
-from klamm.client.producing import NewRecord, Producer, may_be_stored, record_size
+from klamm.client.producing import NewRecord, Producer, cause_in, may_be_stored, record_size
 from klamm.client.reading import BULK_STEP, SHORT_STEP, Consumed, Reader
 from klamm.client.routing import partitions_of
 from klamm.findings import Finding, Kind
@@ -381,7 +381,6 @@ class Copy:
         for each, result in zip(chosen, results, strict=True):
             _, index = each.partition
             if isinstance(result, KafkaError):
-                self.error = self.error or self._describe_failure(each, result)
                 first_failed.setdefault(index, each.record.offset)
                 if may_be_stored(result):
                     unconfirmed.append(each)
@@ -392,6 +391,9 @@ class Copy:
                 self._sent_later[index].append(each.record.offset)
             if len(self.examples) < _EXAMPLES:
                 self.examples.append((each, result))
+        if first_failed and not self.error:
+            position, error = cause_in(results)
+            self.error = self._describe_failure(chosen[position], error)
         self._sent.update(targets)
         for (_, index), offset in self._reader.positions.items():
             self._sources[index]["next_offset"] = first_failed.get(index, offset)
@@ -399,7 +401,7 @@ class Copy:
 
     def _describe_failure(self, failed: Consumed, error: KafkaError) -> str:
         topic, index = failed.partition
-        text = f"the batch from {topic}-{index}, offset {failed.record.offset}: {error}"
+        text = f"the record from {topic}-{index}, offset {failed.record.offset}: {error}"
         if error.code == errors.MESSAGE_TOO_LARGE and not self._plan.compression:
             return f"{text} (it may fit with `klamm copy --compression gzip`)"
         return text

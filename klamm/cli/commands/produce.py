@@ -61,9 +61,9 @@ _KINDS: Final = (
 )  # fmt: skip
 _EPILOG: Final = f"""\
 Each line is sent without its line ending. With --json, a line is a record as `klamm consume --json` or `kcat -J` prints
-it, or the console exports it; only "value" is required. A file is checked as a whole before anything is sent. A pipe
-stops at the first invalid line or finding. After a failure or Ctrl-C, the command says what is stored, and how to send
-the rest.
+it, or the console exports it; only "value" is required. A file is checked as a whole before anything is sent, but the
+broker can still refuse a record. A pipe stops at the first invalid line or finding. After a failure or Ctrl-C, the
+command says what is stored, and how to send the rest.
 
 With --documents, JSON documents take the place of lines. They may be indented, and are sent without that whitespace.
 Each element of a top-level array is a document. A dump or an indented object is recognized without these options.

@@ -12,7 +12,7 @@ from uuid import UUID
 
 from klamm.client.operation import LOOKUP_CLIENT_ID
 from klamm.client.partitioners import JAVA
-from klamm.client.producing import NewRecord, Producer
+from klamm.client.producing import NewRecord, Producer, cause_in
 from klamm.console.errors import ConsoleError, refused
 from klamm.console.parameters import Parameters
 from klamm.findings import Finding, Kind, Refusal
@@ -96,9 +96,10 @@ class Producing:
             if len(records) == _SENT_RECORDS or size >= _SENT_BYTES or number == copies - 1:
                 yield from entered.enforce(records, now_ms, sent_count=number + 1 - len(records))
                 producer.partitioner = entered.check.partitioner
-                for result in (yield from cluster.run(producer.produce(records, timestamp))):
+                results = yield from cluster.run(producer.produce(records, timestamp))
+                for result in results:
                     if isinstance(result, KafkaError):
-                        raise result
+                        raise cause_in(results)[1]
                     last = result
                 records, size = [], 0
             elif not number % 50:

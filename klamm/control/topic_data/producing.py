@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 from urllib.parse import quote
 
 from klamm.client import configs, offsets, transactions
 from klamm.client.operation import ANY_BROKER, Operation, Send, error_of
-from klamm.client.producing import NewRecord, Producer
+from klamm.client.producing import NewRecord, Producer, cause_in
 from klamm.client.routing import NoSuchPartition, find_topic
 from klamm.control.catching_up.barrier import catch_up
 from klamm.control.errors import BAD_ARGUMENT, CONFLICT, ControlError, NotYet
@@ -396,8 +396,8 @@ def note_writes(
     return NotedWrites(writes, stamped(topic, records, outcomes))
 
 
-def _refusal(topic: str, outcomes: Iterable[object], written_count: int) -> ControlError:
-    number, error = next((number, each) for number, each in enumerate(outcomes, 1) if isinstance(each, KafkaError))
+def _refusal(topic: str, outcomes: Sequence[object], written_count: int) -> ControlError:
+    index, error = cause_in(outcomes)
     others = f"; {written_count} of the other records {'was' if written_count == 1 else 'were'} written"
     status = CONFLICT if errors.info(error.code).retriable and error.code != errors.CORRUPT_MESSAGE else BAD_ARGUMENT
-    return ControlError(status, f"record {number} of {topic} is refused: {error}{others if written_count else ''}")
+    return ControlError(status, f"record {index + 1} of {topic} is refused: {error}{others if written_count else ''}")

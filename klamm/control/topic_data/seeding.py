@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from klamm.client import offsets, topics
-from klamm.client.producing import NewRecord, Producer
+from klamm.client.producing import NewRecord, Producer, cause_in
 from klamm.client.routing import partitions_of
 from klamm.control.call import ControlCall
 from klamm.control.errors import BAD_ARGUMENT, ControlError, NotYet
@@ -162,7 +162,9 @@ def _produce(
         if isinstance(result, KafkaError):
             if result.code == errors.OUT_OF_ORDER_SEQUENCE_NUMBER:
                 return None
-            refused = refused or (number, str(result))
+            if refused is None:
+                index, error = cause_in(results)
+                refused = index + 1, str(error)
         elif needs_hashes:
             hashes[result.partition][result.offset] = hash_of(records[number - 1])
             if not number % _HASHES_PER_STEP:
