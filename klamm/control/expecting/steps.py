@@ -38,16 +38,15 @@ _PROBLEMS: Final = {
 }
 _ANY_RECORD: Final[Mapping[str, Any]] = {"headers": []}
 _DIAGNOSIS_S: Final = 1.0
+_COMMIT_WAIT_S: Final = 6.5
+"""A little more than the interval at which common clients commit by default."""
 _WAY_OUT: Final = 'If that is intended, pass during, such as "1s", to watch the topic for that long instead'
 
 
 async def expect(
     call: ControlCall, *, topic: str, records: Sequence[Mapping[str, Any]], during: int | None, only_waits: bool = False
 ) -> list[DecodedRecord]:
-    """Assert the records. With `only_waits`, accept any, because `klamm explore` judges them by itself.
-
-    It then waits only until the input is delivered: after a refused commit, the next one needs the next input.
-    """
+    """Assert the records. With `only_waits`, accept any, because `klamm explore` judges them by itself."""
     if reason := invalid_name_reason(topic):
         raise ControlError(BAD_ARGUMENT, f"expect needs the name of one topic. {reason}")
     output = Output(call, topic, [_ANY_RECORD] * len(records) if only_waits else records)
@@ -57,6 +56,8 @@ async def expect(
         if not during:
             find_gap = _delivery_gap if records or only_waits else _commit_gap
             await call.retry(lambda: _check_input(partial(find_gap, call, topic), read))
+            if only_waits and not records:
+                await _await_commits_briefly(call, topic, read)
         else:
             await hold(call, during, lambda _: read())
         if only_waits:
@@ -98,6 +99,17 @@ async def _check_input(find_gap: Callable[[], Awaitable[str]], read: Callable[[]
     if gap := await find_gap():
         await read()
         raise NotYet(gap)
+
+
+async def _await_commits_briefly(call: ControlCall, topic: str, read: Callable[[], Awaitable[None]]) -> None:
+    """Keep an explored test's next input from overtaking the input that the application is still processing.
+
+    The wait is limited, because after a refused commit, the application may commit again only with its next input.
+    """
+    call.extend(_COMMIT_WAIT_S)
+    limited = call.cluster.new_call(_COMMIT_WAIT_S)
+    with contextlib.suppress(TimeoutError):
+        await limited.retry(lambda: _check_input(partial(_commit_gap, call, topic), read))
 
 
 async def _commit_gap(call: ControlCall, topic: str) -> str:

@@ -7,6 +7,7 @@ import pytest
 from confluent_kafka import Consumer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from klamm.control.expecting import steps
 from klamm.findings import Kind
 from klamm.testing import Cluster, ExpectationError
 from tests.control.members import member, produce, producer_of
@@ -234,7 +235,19 @@ def test_a_shared_fixtures_input_is_no_evidence_for_a_topic_that_it_has_filled(p
     processed.expect("orders-dlq", [{"value": "more poison"}], timeout=60)
 
 
-def test_an_explored_test_waits_for_the_delivery_whatever_the_topic_has(cluster):
+def test_an_explored_test_waits_for_the_commit(cluster, monkeypatch):
+    monkeypatch.setattr(steps, "_COMMIT_WAIT_S", 60)
+    cluster.produce("orders", "tea")
+    stage = Stage(cluster, "manual")
+    with cluster.run(stage.run):
+        assert stage.has_record.wait(60)
+        threading.Timer(0.5, stage.gate.set).start()  # the application is slow
+        cluster.control("expect", topic="orders-dlq", records=[], only_waits=True)
+        assert cluster.offsets("billing", "orders")["lag"] == 0
+
+
+def test_an_explored_test_goes_on_without_a_commit_whatever_the_topic_has(cluster, monkeypatch):
+    monkeypatch.setattr(steps, "_COMMIT_WAIT_S", 0.1)
     produce(cluster, "orders-dlq", "a duplicate")
     cluster.produce("orders", "tea")
     stage, arguments = Stage(cluster, "manual"), {"topic": "orders-dlq", "records": [], "only_waits": True}
