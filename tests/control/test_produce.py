@@ -9,6 +9,7 @@ from uuid import UUID
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka.admin import AdminClient, OffsetSpec
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.serialization import SerializationContext
@@ -217,6 +218,15 @@ def test_a_gap_does_not_keep_a_segment_from_compaction():
         cluster.produce("lagging", "3", key="z")
         cluster.advance("2h")
         wait_until(lambda: [each.value for each in cluster.records("lagging")] == [b"2", b"3"])
+
+
+@pytest.mark.parametrize("timestamps", [(0, 0), (2000, 1000)])
+def test_a_gap_does_not_hide_the_highest_timestamp(cluster, timestamps):
+    cluster.create_topic("stamped", 2, config={"retention.ms": -1})
+    cluster.produce("stamped", records=[{"partition": n, "timestamp": ms} for n, ms in enumerate(timestamps)], gap=3)
+    admin = AdminClient(cluster.client_config)
+    (found,) = admin.list_offsets({TopicPartition("stamped", 1): OffsetSpec.max_timestamp()}).values()
+    assert (found.result(60).offset, found.result().timestamp) == (3, timestamps[1])
 
 
 @pytest.mark.parametrize("is_first", [True, False])

@@ -151,8 +151,9 @@ async def produce(
     partitions = await call.retry(prepare)
     await call.wait_for_metadata()
     if gap:
+        oldest_ms = min((each.timestamp_ms for each in encoded if each.timestamp_ms is not None), default=None)
         for partition in partitions:
-            await call.retry(partial(_skip_on_leader, call, partition, gap, encoded[0].timestamp_ms))
+            await call.retry(partial(_skip_on_leader, call, partition, gap, oldest_ms))
     name = "" if transaction is None else call.cluster.singleton(_TransactionalIds).new()
     call.waits_for(f"topic {topic} has not acknowledged all records: they may or may not be written")
     broker = call.brokers[0]  # the write is not retried, because a second attempt could duplicate records
@@ -176,8 +177,8 @@ def keep_writes(call: ControlCall, writes: NotedWrites) -> None:
         call.cluster.on_reset["stamped records"] = stamped.forget
 
 
-async def _skip_on_leader(call: ControlCall, partition: TopicPartition, count: int, next_ms: int | None) -> None:
-    if not any(await call.run_on_brokers(_skip_offsets, partition, count, next_ms)):
+async def _skip_on_leader(call: ControlCall, partition: TopicPartition, count: int, oldest_ms: int | None) -> None:
+    if not any(await call.run_on_brokers(_skip_offsets, partition, count, oldest_ms)):
         name, index = partition
         raise NotYet(f"no running broker under control leads {name}-{index}")
 
@@ -334,17 +335,19 @@ def _create_automatically(topic: str) -> Operation[None]:
         raise ControlError(BAD_ARGUMENT, f"topic {topic} is refused: {error_of(row)}")
 
 
-def _skip_offsets(context: NodeContext, partition: TopicPartition, count: int, next_ms: int | None) -> bool:
+def _skip_offsets(context: NodeContext, partition: TopicPartition, count: int, oldest_ms: int | None) -> bool:
     """Append an empty batch that spans `count` offsets, as compaction leaves it. Returns False on a follower.
 
-    The batch gets the log's newest timestamp, because a search by time would end at a later one and find no record.
-    In an empty log, it gets `next_ms`, the timestamp of the record that follows.
+    The batch must not be newer than the records around it, or a search by time would stop at it and find no record. So
+    it gets the log's newest timestamp. In an empty log, it gets the current time, or `oldest_ms` if the records that
+    follow are older.
     """
     if not context.broker.replicas.leads(*partition):
         return False
     replica, now_ms = context.broker.replicas.get(*partition), context.broker.kafka_clock.time_ms()
     newest_ms = max(segment.max_timestamp for segment in replica.log.segments)
-    timestamp_ms = newest_ms if newest_ms >= 0 else next_ms or now_ms
+    first_ms = now_ms if oldest_ms is None else min(oldest_ms, now_ms)
+    timestamp_ms = newest_ms if newest_ms >= 0 else first_ms
     batch = build_batch([], base_offset=0, last_offset=count - 1, max_timestamp=timestamp_ms)
     replica.append_unchecked(memoryview(bytearray(batch)), now_ms)
     return True
