@@ -12,7 +12,7 @@ from klamm.explore.behaviour import NOT_YET_KNOWN
 from klamm.explore.clean_runs import CleanRun
 from klamm.explore.faults import Abilities, Fault
 from klamm.explore.findings import Outcome
-from klamm.explore.options import AUTO_COMMIT_S, ExploreError, Options
+from klamm.explore.options import AUTO_COMMIT_S, Cancelled, ExploreError, Options
 from klamm.explore.search import Baseline, judge_run
 from klamm.explore.under_pytest.repetition import Repetition
 from klamm.explore.verdicts import Verdict
@@ -59,7 +59,7 @@ class Exploration:
             if isinstance(error, _KeepsWriting):  # repeat the run, and ignore those topics
                 self._options = self._options._replace(ignored=error.topics)
                 continue
-            if failure or not repetition.result.done():
+            if failure or not repetition.result.done() or isinstance(error, Cancelled):
                 raise ExploreError(f"it fails when it is repeated without a fault: {failure or 'it has ended early'}")
             run, own_inputs = repetition.result.result()
             runs.append(run)

@@ -66,7 +66,10 @@ class Follower(Watcher):
         """Call this when the fixtures have arranged their part, just before the test function."""
 
     def end(self, *, has_passed: bool) -> None:
-        """Call this as soon as the test function has ended, unless the user has interrupted it."""
+        """Call this as soon as the test function has ended, unless the user has interrupted it.
+
+        `has_passed` is False after any exception, including a skip.
+        """
 
     def finish(self) -> None:
         """Stop the applications. Call this before the fixtures are torn down."""

@@ -63,7 +63,7 @@ class Repetition(Follower, Generic[R]):
 
     def end(self, *, has_passed: bool) -> None:
         self._over.set()
-        # A clean run is useless once its test has failed, and may wait a minute for an application that never starts.
+        # Skip the rest of a clean run whose test has failed: it may wait a minute for an application that never starts.
         if has_passed or self._behaviour.is_known:
             self._wait_for_the_search()
 
