@@ -22,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the step `promises` takes the last release's manual from the history
+          fetch-depth: 0 # the steps `compat` and `promises` take the last release's manual from the history
       - uses: actions/setup-go@v6
         with:
           go-version: stable

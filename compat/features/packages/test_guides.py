@@ -1,6 +1,6 @@
 """Tests the installation that the Java, Node and Go guides describe.
 
-The guides, and those of the last release, share the home and a copy of the checkout. So the archive is built once, and
+The current and the released guides share the home and a copy of the checkout. So the archive is built only once, and
 Maven and Go fill their caches once. `-s` prints the commands, the seconds and the megabytes until the first green test;
 to measure one guide alone, add `-k 'green and java'`.
 """
@@ -63,6 +63,7 @@ def test_the_last_releases_first_test_passes(home, guide, tmp_path):
         return script_of(text.replace(version, __version__))[1]  # every upgrade changes the version in a build
 
     def run(script, folder):
+        shell(home, ".", "rm -rf .m2/repository/dev/klamm .cache/klamm/installed")  # what today's guides have installed
         assert re.search(GREEN[guide], shell(home, folder.name + guide, script))
 
     skip_if_current(f"docs/guides/{guide}.md", extract)
