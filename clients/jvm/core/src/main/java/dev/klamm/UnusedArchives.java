@@ -11,8 +11,8 @@ import java.util.ArrayList;
 import java.util.List;
 
 /**
- * Removes unpacked archives that have not been used for a week, unless their Python is still running. A use of a
- * read-only cache does not count, because it cannot be noted there. {@link Archive} describes the cache's layout.
+ * Removes unpacked archives that have not been used for a week, unless their Python is still running. A read-only
+ * cache cannot record a use, so such uses do not count. {@link Archive} describes the cache's layout.
  */
 final class UnusedArchives {
     private static final Duration UNUSED = Duration.ofDays(7);

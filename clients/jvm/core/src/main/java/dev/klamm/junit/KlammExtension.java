@@ -45,7 +45,7 @@ import org.opentest4j.TestAbortedException;
  * }</pre>
  *
  * <p>With {@code @ExtendWith(KlammExtension.class)} on a class or method, a parameter of type {@link Klamm} gets a
- * cluster with the default options. The tests of such a class share it, and such a method gets its own.
+ * cluster with the default options. On a class, its tests share one cluster. On a method, the test gets its own.
  *
  * <p>A failed test prints the cluster's report. A test's fault rules and applications end with it. The test fails if a
  * rule has never applied, a rule's control has failed, or an application has crashed unnoticed.
