@@ -76,7 +76,10 @@ Results = list[Appended | KafkaError]
 
 
 class NotSent(KafkaError):
-    """The result of a record that has failed only because of an earlier one of its partition, or one in its batch."""
+    """The result of a record that is not stored only because another one has failed.
+
+    That is an earlier record of its partition, or an invalid record in the same batch.
+    """
 
 
 def cause_in(results: Sequence[object]) -> tuple[int, KafkaError]:
@@ -192,6 +195,11 @@ class Producer:
         indexes = yield from self.place(records)
         self._any_partition = any_partition
         return [(self._topic, index) for index in dict.fromkeys(indexes)]
+
+    def first_batch_times(self, records: Sequence[NewRecord], now_ms: int) -> Operation[dict[TopicPartition, int]]:
+        """Return the highest timestamp of each partition's first batch, if `produce` were called instead."""
+        queues = yield from self._batches(records, now_ms)
+        return {partition: max(queue[0].timestamps()) for partition, queue in queues.items()}
 
     def place(self, records: Sequence[NewRecord]) -> Operation[list[int]]:
         """Choose each record's partition, as one `produce` call does."""

@@ -229,6 +229,16 @@ def test_a_gap_does_not_hide_the_highest_timestamp(cluster, timestamps):
     assert (found.result(60).offset, found.result().timestamp) == (3, timestamps[1])
 
 
+@pytest.mark.parametrize("kind", ["CreateTime", "LogAppendTime"])
+@pytest.mark.parametrize("timestamps", [[1000], [None, 1000], [1000, None]])
+def test_a_gap_before_old_records_does_not_hide_them_from_a_search_by_time(cluster, timestamps, kind):
+    cluster.create_topic("mixed", config={"retention.ms": -1, "message.timestamp.type": kind})
+    cluster.produce("mixed", records=[{"value": "a", "timestamp": each} for each in timestamps], gap=3)
+    with closing(Consumer(cluster.client_config | {"group.id": "g"})) as consumer:
+        (found,) = consumer.offsets_for_times([TopicPartition("mixed", 0, 0)], 60)
+    assert found.offset == 3
+
+
 @pytest.mark.parametrize("is_first", [True, False])
 def test_a_gap_does_not_hide_later_records_from_a_search_by_time(cluster, is_first):
     now_ms = int(time.time() * 1000)

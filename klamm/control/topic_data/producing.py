@@ -142,18 +142,18 @@ async def produce(
     if not encoded:
         return {"topic": topic, "records": [], "transactional_id": ""}
 
-    async def prepare() -> list[TopicPartition]:
+    async def prepare() -> None:
         broker = call.brokers[0]
-        return await call.run_on(broker, _prepare_topic, broker.serving.node_id, topic, encoded)
+        await call.run_on(broker, _prepare_topic, broker.serving.node_id, topic, encoded)
 
     await catch_up(call)
     call.waits_for(f"topic {topic} does not accept records yet, for example because a partition has no leader")
-    partitions = await call.retry(prepare)
+    await call.retry(prepare)
     await call.wait_for_metadata()
     if gap:
-        oldest_ms = min((each.timestamp_ms for each in encoded if each.timestamp_ms is not None), default=None)
-        for partition in partitions:
-            await call.retry(partial(_skip_on_leader, call, partition, gap, oldest_ms))
+        times = await call.retry(lambda: call.run_on_any_broker(_first_batch_times, topic, encoded))
+        for partition, next_ms in times.items():
+            await call.retry(partial(_skip_on_leader, call, partition, gap, next_ms))
     name = "" if transaction is None else call.cluster.singleton(_TransactionalIds).new()
     call.waits_for(f"topic {topic} has not acknowledged all records: they may or may not be written")
     broker = call.brokers[0]  # the write is not retried, because a second attempt could duplicate records
@@ -177,8 +177,8 @@ def keep_writes(call: ControlCall, writes: NotedWrites) -> None:
         call.cluster.on_reset["stamped records"] = stamped.forget
 
 
-async def _skip_on_leader(call: ControlCall, partition: TopicPartition, count: int, oldest_ms: int | None) -> None:
-    if not any(await call.run_on_brokers(_skip_offsets, partition, count, oldest_ms)):
+async def _skip_on_leader(call: ControlCall, partition: TopicPartition, count: int, next_ms: int) -> None:
+    if not any(await call.run_on_brokers(_skip_offsets, partition, count, next_ms)):
         name, index = partition
         raise NotYet(f"no running broker under control leads {name}-{index}")
 
@@ -294,10 +294,8 @@ def _with_schemas(
     return record._replace(value=form.prefix + (record.value or b""))
 
 
-def _prepare_topic(
-    context: NodeContext, node_id: int, topic: str, records: Sequence[NewRecord]
-) -> Work[list[TopicPartition]]:
-    """Create the topic if needed, and return the partitions for the records once they all have leaders."""
+def _prepare_topic(context: NodeContext, node_id: int, topic: str, records: Sequence[NewRecord]) -> Work[None]:
+    """Create the topic if needed, and return once all partitions for the records have leaders."""
     check_not_internal(context, topic)
     highest = max(record.partition or 0 for record in records)
     try:
@@ -314,7 +312,6 @@ def _prepare_topic(
     _check_partition(f"topic {topic} has", count, highest)
     partitions = yield from context.run(Producer(topic, 0).partitions_for(records))
     yield from context.run(offsets.list_offsets(partitions, offsets.EARLIEST))
-    return partitions
 
 
 def _check_partition(subject: str, count: int, index: int) -> None:
@@ -335,18 +332,24 @@ def _create_automatically(topic: str) -> Operation[None]:
         raise ControlError(BAD_ARGUMENT, f"topic {topic} is refused: {error_of(row)}")
 
 
-def _skip_offsets(context: NodeContext, partition: TopicPartition, count: int, oldest_ms: int | None) -> bool:
+def _first_batch_times(
+    context: NodeContext, topic: str, records: Sequence[NewRecord]
+) -> Work[dict[TopicPartition, int]]:
+    return context.run(Producer(topic, 0).first_batch_times(records, context.clock.time_ms()))
+
+
+def _skip_offsets(context: NodeContext, partition: TopicPartition, count: int, next_ms: int) -> bool:
     """Append an empty batch that spans `count` offsets, as compaction leaves it. Returns False on a follower.
 
-    The batch must not be newer than the records around it, or a search by time would stop at it and find no record. So
-    it gets the log's newest timestamp. In an empty log, it gets the current time, or `oldest_ms` if the records that
-    follow are older.
+    The batch gets the log's highest timestamp, because a search by time would stop at a higher one and find no record.
+    In an empty log, it gets `next_ms`, that of the next batch. A much older one would make the log roll after the gap,
+    and a search would stop in that segment without records.
     """
     if not context.broker.replicas.leads(*partition):
         return False
     replica, now_ms = context.broker.replicas.get(*partition), context.broker.kafka_clock.time_ms()
     newest_ms = max(segment.max_timestamp for segment in replica.log.segments)
-    first_ms = now_ms if oldest_ms is None else min(oldest_ms, now_ms)
+    first_ms = now_ms if replica.log.config.is_log_append_time else min(next_ms, now_ms)  # a future time may be refused
     timestamp_ms = newest_ms if newest_ms >= 0 else first_ms
     batch = build_batch([], base_offset=0, last_offset=count - 1, max_timestamp=timestamp_ms)
     replica.append_unchecked(memoryview(bytearray(batch)), now_ms)
