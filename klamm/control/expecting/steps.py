@@ -39,7 +39,7 @@ _PROBLEMS: Final = {
 _ANY_RECORD: Final[Mapping[str, Any]] = {"headers": []}
 _DIAGNOSIS_S: Final = 1.0
 _COMMIT_WAIT_S: Final = 6.5
-"""A little more than the interval at which common clients commit by default."""
+"""A little more than auto-commit's default interval of 5 s. It does not cover the 30 s of Kafka Streams."""
 _WAY_OUT: Final = 'If that is intended, pass during, such as "1s", to watch the topic for that long instead'
 
 
@@ -106,10 +106,14 @@ async def _await_commits_briefly(call: ControlCall, topic: str, read: Callable[[
 
     The wait is limited, because after a refused commit, the application may commit again only with its next input.
     """
+
+    async def find_gap() -> str:
+        return judge_commits(await input_facts(call, topic))
+
     call.extend(_COMMIT_WAIT_S)
     limited = call.cluster.new_call(_COMMIT_WAIT_S)
     with contextlib.suppress(TimeoutError):
-        await limited.retry(lambda: _check_input(partial(_commit_gap, call, topic), read))
+        await limited.retry(lambda: _check_input(find_gap, read))
 
 
 async def _commit_gap(call: ControlCall, topic: str) -> str:
