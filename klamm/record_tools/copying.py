@@ -401,7 +401,7 @@ class Copy:
 
     def _describe_failure(self, failed: Consumed, error: KafkaError) -> str:
         topic, index = failed.partition
-        text = f"the record from {topic}-{index}, offset {failed.record.offset}: {error}"
+        text = f"the copy has failed at {topic}-{index}, offset {failed.record.offset}: {error}"
         if error.code == errors.MESSAGE_TOO_LARGE and not self._plan.compression:
             return f"{text} (it may fit with `klamm copy --compression gzip`)"
         return text
