@@ -6,6 +6,7 @@ python -m compat.bench.restarts --scale 1 3
 from __future__ import annotations
 
 import argparse
+import compileall
 import json
 import os
 import shutil
@@ -19,6 +20,7 @@ from typing import Final, NamedTuple
 
 from compat.bench import brokers, histories, measure, separate_runs
 from compat.bench.histories import HISTORIES
+from compat.harness.kafka_jars import ROOT
 from compat.harness.targets import KafkaTarget, ProcessTarget
 from klamm import __version__
 from klamm.kproto.release import KAFKA_VERSION
@@ -108,6 +110,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     add("--publish", action="store_true", help="store the results, which `python -m tools.docs` puts into the manual")
     add("--keep", type=Path, metavar="DIR", help="keep the histories of the further scales here, and reuse them")
     options = parser.parse_args(arguments)
+    compileall.compile_dir(ROOT / "klamm", quiet=1)  # as pip does when it installs
     busy_before = measure.busy_cores()
     seconds = dict(_rows(options))
     run = separate_runs.Restarts(
