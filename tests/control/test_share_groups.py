@@ -27,11 +27,16 @@ def cluster(request, monkeypatch, tmp_path):
         yield running
 
 
-def member_of(cluster, *topics):
+def member_of(cluster, *topics, client_id="member"):
     config = {"group.id": "g", "share.acknowledgement.mode": "explicit", "fetch.wait.max.ms": 20, "log_level": 0}
-    member = ShareConsumer(cluster.client_config | config)
+    member = ShareConsumer(cluster.client_config | config | {"client.id": client_id})
     member.subscribe(list(topics))
     return closing(member)
+
+
+def poll_until_fetching(cluster, member, client_id="member"):
+    """Get past the member's first assignment: librdkafka hangs forever if it is closed just after that."""
+    wait_until(lambda: member.poll(0.02) is not None and cluster.requests("ShareFetch", client_id=client_id))
 
 
 def accept(member, *, released=()):
@@ -62,7 +67,7 @@ def test_a_topic_that_a_former_member_has_not_read_counts(cluster):
 
 def test_controls_describe_a_group_although_acls_hide_its_topics():
     with Cluster(topics=["t"], secure="scram,acl") as cluster, member_of(cluster, "t") as member:
-        wait_until(lambda: member.poll(0.05) is not None and cluster.report()["groups"])
+        poll_until_fetching(cluster, member)
         assert cluster.report()["groups"][0]["members"] == 1
         cluster.expel("g")
 
@@ -89,7 +94,7 @@ def test_a_member_that_was_expelled_just_before_a_rollback_is_told_to_rejoin(con
 
 def test_a_restore_keeps_the_records_that_a_new_group_has_not_acknowledged():
     with Cluster(topics=["t"]) as cluster, member_of(cluster, "t") as member:
-        wait_until(lambda: member.poll(0.02) is not None and cluster.requests("ShareFetch"))
+        poll_until_fetching(cluster, member)
         cluster.wait(group="g")
         cluster.produce("t", values=["a", "b"])
         cluster.restore(cluster.snapshot())
@@ -98,8 +103,9 @@ def test_a_restore_keeps_the_records_that_a_new_group_has_not_acknowledged():
 
 @pytest.mark.parametrize("cluster", ["klamm"], indirect=True)
 def test_a_second_member_is_listed_as_a_rebalance(cluster):
-    with member_of(cluster, "t") as first, member_of(cluster, "t") as second:
-        wait_until(lambda: [first.poll(0.01), second.poll(0.01)] and len(cluster.events("g")) >= 4)
+    with member_of(cluster, "t") as first, member_of(cluster, "t", client_id="second") as second:
+        poll_until_fetching(cluster, first)
+        poll_until_fetching(cluster, second, "second")
     kinds = [event["kind"] for event in cluster.events("g")]
     assert kinds[kinds.index("join", 1) + 1] == "rebalance"
     with finds(Kind.MISTYPED_NAME, "mean g"):
