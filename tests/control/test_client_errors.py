@@ -393,8 +393,19 @@ def deliver(settings, topic):
 
 
 def test_a_missing_acl_is_a_cause_until_that_user_succeeds(clusters):
-    cluster = clusters("scram,acl")
+    check_missing_acl(clusters("scram,acl"))
+
+
+def test_users_are_recognized_after_the_restart_of_a_child_process(tmp_path):
+    with Cluster(secure="scram,acl", topics=["orders"], process=True, data_dir=tmp_path) as cluster:
+        check_missing_acl(cluster, meanwhile=cluster.nodes[1].restart)
+
+
+def check_missing_acl(cluster, meanwhile=lambda: None):
     cluster.create_topic("t")
+    host, port = cluster.bootstrap_servers.rsplit(":", 1)
+    for _ in range(3):  # connections without a request, which the request log does not count
+        socket.create_connection((host, int(port))).close()
     send(cluster, cluster.client_config | ALICE, topic="t")
     deliver(cluster.client_config, "t")  # another user with the same client id
     refusal, step = causes(cluster)
@@ -404,6 +415,7 @@ def test_a_missing_acl_is_a_cause_until_that_user_succeeds(clusters):
         ResourceType.TOPIC, "t", ResourcePatternType.LITERAL, "User:alice", "*", AclOperation.ALL,
         AclPermissionType.ALLOW,
     )  # fmt: skip
+    meanwhile()
     admin = AdminClient(cluster.client_config | QUIET)
     admin.create_acls([acl])[acl].result()
     deliver(cluster.client_config | ALICE, "t")

@@ -206,6 +206,9 @@ class Listener:
         """The open connections."""
         return list(self._connections.values())
 
+    def connection(self, connection_id: int) -> Connection | None:
+        return self._connections.get(connection_id)
+
     @property
     def accepted_count(self) -> int:
         """The number of connections accepted since startup."""

@@ -150,6 +150,11 @@ class NodeListeners:
         """Return the connections of clients and other brokers, each with its listener's name."""
         return [(listener.name, each) for listener in self._brokers.values() for each in listener.connections]
 
+    def connection(self, listener_name: str, connection_id: int) -> Connection | None:
+        """Return an open connection of a client or another broker. Each listener has its own ids."""
+        named = (each for each in self._brokers.values() if each.name == listener_name)
+        return next((each.connection(connection_id) for each in named), None)
+
     def end_throttling(self) -> None:
         """Resume the connections and listeners that have exceeded a quota, and forget the connection rates."""
         self._quotas.clear_usage()
