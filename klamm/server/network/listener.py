@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final, Protocol
 
 from klamm.kproto.errors import ProtocolError
@@ -90,7 +91,9 @@ class Listener:
         self.new_connection: Callable[[ConnectionHooks, int], Connection] = Connection
         """The factory for connections. The request log replaces it."""
         self.on_rejection: Callable[[str, Rejection], None] = lambda listener_name, rejection: None
-        self._next_id = 0
+        self.ids: Iterator[int] = itertools.count(1)
+        """The connections' ids. A broker's listeners share them, because its tables are keyed by the id alone."""
+        self.accepted_count = 0
         self._listening: Listening | None = None
         self._host = ""
         self._idle_timer: Timer | None = None
@@ -118,8 +121,9 @@ class Listener:
 
     def _connection(self) -> Connection:
         """Create the asyncio protocol object for an accepted connection."""
-        self._next_id += 1
-        connection = self._connections[self._next_id] = self.new_connection(self, self._next_id)
+        self.accepted_count += 1
+        connection_id = next(self.ids)
+        connection = self._connections[connection_id] = self.new_connection(self, connection_id)
         self._quotas.accepted(self.name)
         return connection
 
@@ -208,11 +212,6 @@ class Listener:
 
     def connection(self, connection_id: int) -> Connection | None:
         return self._connections.get(connection_id)
-
-    @property
-    def accepted_count(self) -> int:
-        """The number of connections accepted since startup."""
-        return self._next_id
 
     def is_turn_over(self) -> bool:
         now_ms = self.clock.monotonic_ms()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
@@ -78,6 +79,7 @@ class NodeListeners:
         self._reached: ReachedAddresses | None = None
         self._controllers: list[Listener] = []
         self._brokers: dict[ConfiguredEndpoint, Listener] = {}
+        self._connection_ids = itertools.count(1)
         self._guards: dict[str, ListenerGuard | None] = {}
         self._checked_guards: dict[ConfiguredEndpoint, tuple[Mapping[str, str], ListenerGuard]] = {}
         """The guards that the checks have created, each with the settings that it was created from."""
@@ -120,6 +122,8 @@ class NodeListeners:
             tls=None if guard is None or guard.tls is None else guard.tls.context,
         )
         listener.on_rejection = self._broker.request_counts.rejected
+        if is_for_clients:
+            listener.ids = self._connection_ids
         if is_for_clients and self.recorder is not None:
             listener.new_connection = self.recorder.new_connection
         return listener
@@ -151,7 +155,7 @@ class NodeListeners:
         return [(listener.name, each) for listener in self._brokers.values() for each in listener.connections]
 
     def connection(self, listener_name: str, connection_id: int) -> Connection | None:
-        """Return an open connection of a client or another broker. Each listener has its own ids."""
+        """Return an open connection of a client or another broker. A controller listener has ids of its own."""
         named = (each for each in self._brokers.values() if each.name == listener_name)
         return next((each.connection(connection_id) for each in named), None)
 
