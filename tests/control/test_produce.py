@@ -239,6 +239,14 @@ def test_a_gap_before_old_records_does_not_hide_them_from_a_search_by_time(clust
     assert found.offset == 3
 
 
+def test_a_gap_does_not_hide_records_from_the_near_future(cluster):
+    cluster.create_topic("ahead", config={"segment.ms": 60_000})
+    cluster.produce("ahead", "a", timestamp=int(time.time() + 1800) * 1000, gap=3)
+    with closing(Consumer(cluster.client_config | {"group.id": "g"})) as consumer:
+        (found,) = consumer.offsets_for_times([TopicPartition("ahead", 0, 0)], 60)
+    assert found.offset == 3
+
+
 @pytest.mark.parametrize("is_first", [True, False])
 def test_a_gap_does_not_hide_later_records_from_a_search_by_time(cluster, is_first):
     now_ms = int(time.time() * 1000)

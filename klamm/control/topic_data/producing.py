@@ -349,8 +349,10 @@ def _skip_offsets(context: NodeContext, partition: TopicPartition, count: int, n
         return False
     replica, now_ms = context.broker.replicas.get(*partition), context.broker.kafka_clock.time_ms()
     newest_ms = max(segment.max_timestamp for segment in replica.log.segments)
-    first_ms = now_ms if replica.log.config.is_log_append_time else min(next_ms, now_ms)  # a future time may be refused
-    timestamp_ms = newest_ms if newest_ms >= 0 else first_ms
+    config = replica.log.config
+    if config.is_log_append_time or next_ms > now_ms + config.message_timestamp_after_max_ms:
+        next_ms = now_ms  # the broker will replace or refuse that timestamp
+    timestamp_ms = newest_ms if newest_ms >= 0 else next_ms
     batch = build_batch([], base_offset=0, last_offset=count - 1, max_timestamp=timestamp_ms)
     replica.append_unchecked(memoryview(bytearray(batch)), now_ms)
     return True
