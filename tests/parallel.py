@@ -81,9 +81,9 @@ class Processes:
 
     def run(self, share):
         """Return the share's result, or None if another share's failure has stopped it."""
-        with tempfile.TemporaryDirectory() as folder:
+        with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
             table = Path(folder, "times.tsv")
-            process = self._start([*self._options, f"--times={table}", *share])
+            process = self._start([*self._options, f"--times={table}", *share], folder)
             if process is None:
                 return None
             with process:
@@ -102,13 +102,15 @@ class Processes:
         with self._lock:
             self._is_stopped = True
 
-    def _start(self, arguments):
+    def _start(self, arguments, folder):
         command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *arguments]
         with self._lock:
             if self._is_stopped:
                 return None
             process = subprocess.Popen(
                 command,
+                # Processes with the same root fail when they remove the same old folder there.
+                env={**os.environ, "PYTEST_DEBUG_TEMPROOT": folder},
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT,

@@ -1,5 +1,6 @@
 """Tests which tests each command selects, and what `python -m tests` reports and records."""
 
+import getpass
 import os
 import re
 import shutil
@@ -294,3 +295,16 @@ def test_the_parallel_run_shows_its_progress_before_a_process_ends(project):
             output += more
     os.close(reader)
     assert process.returncode == 0
+
+
+def test_a_run_leaves_the_temporary_files_of_other_pytest_processes_alone(project, monkeypatch):
+    """Each pytest process removes the old folders under its root. Two of them fail if they remove the same one."""
+    shared = project / "temporary"
+    earlier = [shared / f"pytest-of-{getpass.getuser()}/pytest-{number}" for number in range(5)]
+    for folder in earlier:
+        folder.mkdir(parents=True)
+    monkeypatch.setenv("TMPDIR", str(shared))
+    monkeypatch.delenv("PYTEST_DEBUG_TEMPROOT", raising=False)
+    write(project, it="def test_it(tmp_path): (tmp_path / 'file').touch()")
+    assert passed(project, "tests") == ["it"]
+    assert sorted(shared.glob("*/*")) == earlier
