@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import itertools
 from functools import partial
 from unittest import mock
 
@@ -10,16 +11,20 @@ import pytest
 from klamm.coordinators.groups.share_groups import ShareGroups
 from klamm.kproto import records
 from klamm.kproto.errors import KAFKA_STORAGE_ERROR, KafkaError
+from klamm.log.dirs import future_log
+from klamm.log.disk.log_dir import FileInUse
 from klamm.metadata.image.image import TOPIC_RESOURCE
 from klamm.runtime.reply import Reply
 from klamm.server.node import Node
 from klamm.server.shares import share_records
 from tests.sim.clients.client import RetriableFailure
 from tests.sim.faults.restarts import until
+from tests.sim.machines.cluster import DATA, MORE_DATA
+from tests.sim.mixed.faults import DISK_CHANGES
 from tests.sim.mixed.model.partition import DAY_MS
 from tests.sim.mixed.operations import offsets, placement, settings, shares
 from tests.sim.mixed.operations.table import all_partitions
-from tests.sim.mixed.worker import OFFSETS, request
+from tests.sim.mixed.worker import OFFSETS, SHARE_STATE, request
 from tests.sim.mixed.world import MixedWorld
 from tests.sim.world import LAYOUTS
 
@@ -268,6 +273,74 @@ def test_deleting_share_offsets_includes_what_an_interrupted_deletion_has_left()
         assert [row.start_offset for row in response.groups[0].topics[0].partitions] == [-1, -1]
 
     Scenario(steps, "1").run()
+
+
+async def prune_share_state_during_a_move(world, changes_before_cut):
+    """Cut the power that many disk changes after the pruning. Return whether the move was still running then."""
+    machine = world.machines[1]
+
+    async def ask(api, **fields):
+        message = request(api, **fields)
+        return await world.insist(world.judge, partial(world.judge.ask_coordinator, OFFSETS, "g", message))
+
+    async def alter(offset):
+        topics = [{"topic_name": "t", "partitions": [{"partition_index": 0, "start_offset": offset}]}]
+        await ask("AlterShareGroupOffsets", group_id="g", topics=topics)
+
+    def count(operation, _path):
+        is_pruned = logs.get(SHARE_STATE, 0).log_start_offset > 0
+        is_change = world.cluster.current_machine is machine and operation in DISK_CHANGES
+        if is_pruned and is_change and next(changes) == 0:
+            world.storage.damaged.add(1)
+            machine.crash_inside_call(is_power_cut=True)
+
+    await world.create(1)
+    await alter(5)
+    await machine.stop()  # this offset is synced now
+    machine.start()
+    await world.settle()
+    logs = machine.node.log_dirs
+    target = next(each for each in logs.directories if each is not logs.get(SHARE_STATE, 0).log_dir)
+    changes = itertools.count(-changes_before_cut)
+    with mock.patch.object(future_log, "take_place", side_effect=FileInUse(KAFKA_STORAGE_ERROR)):
+        dirs = [{"path": target.path, "topics": [{"name": SHARE_STATE, "partitions": [0]}]}]
+        await world.judge.ask(1, request("AlterReplicaLogDirs", dirs=dirs))
+        copy = logs.futures[SHARE_STATE, 0]
+        await until(lambda: copy.synced_offset > 0)
+        await alter(6)
+        await alter(7)
+        machine.disk.before_operation = count
+        await until(lambda: not machine.is_running or copy.log_start_offset > 0)
+        assert not machine.is_running or copy.log_start_offset > copy.synced_offset
+    await until(lambda: not machine.is_running or not logs.futures)
+    machine.disk.before_operation = None
+    was_cut = not machine.is_running
+    machine.start()
+    await world.settle()
+    groups = [{"group_id": "g", "topics": [{"topic_name": "t", "partitions": [0]}]}]
+    response = await ask("DescribeShareGroupOffsets", groups=groups)
+    assert response.groups[0].topics[0].partitions[0].start_offset in (5, 6, 7)
+    return was_cut
+
+
+def test_share_state_survives_a_power_cut_while_it_is_pruned_and_moved():
+    """The copy takes the replica's new log start offset, although it has not synced the later records."""
+    cuts = []
+
+    async def steps(world):
+        cuts.append(await prune_share_state_during_a_move(world, len(cuts)))
+
+    while all(cuts):
+        world = Scenario(steps, "1")
+        world.machines[1].configure(
+            {
+                "log.dirs": f"{DATA},{MORE_DATA}",
+                "log.flush.interval.messages": "1000",
+                "share.coordinator.state.topic.prune.interval.ms": "3000",
+            }
+        )
+        world.run()
+    assert len(cuts) > 10
 
 
 @pytest.mark.parametrize("batches", [[2], [2, 2]], ids=["ends at the start", "ends beyond it"])

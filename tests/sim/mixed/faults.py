@@ -23,7 +23,7 @@ KINDS = (
     *(ISOLATION, LEADER_CHANGE, KILL_IN_DISK_WORK, POWER_IN_DISK_WORK, DATA_LOSS, MISSING_PARTITIONS),
 )
 _ENDING = (STOP, KILL, POWER, FAILING, KILL_IN_DISK_WORK, POWER_IN_DISK_WORK)
-_DISK_CHANGES = ("create", "write", "truncate", "fsync", "fsync_directory", "rename", "remove", "make_directory")
+DISK_CHANGES = ("create", "write", "truncate", "fsync", "fsync_directory", "rename", "remove", "make_directory")
 
 
 def possible_kinds(world):
@@ -127,14 +127,14 @@ class MixedFaults(Faults):
     async def _crash_in_disk_work(self, machine, *, is_power_cut):
         """Crash a few disk operations after the next one of a random kind in a partition's directory."""
         disk = machine.disk
-        trigger = self._draw.choice(_DISK_CHANGES)
+        trigger = self._draw.choice(DISK_CHANGES)
         left = self._draw.randint(1, 8)
         is_counting = False
         crashed = self.cluster.loop.create_future()
 
         def count(operation, path):
             nonlocal left, is_counting
-            if self.cluster.current_machine is not machine or operation not in _DISK_CHANGES:
+            if self.cluster.current_machine is not machine or operation not in DISK_CHANGES:
                 return
             is_counting |= operation == trigger and "checkpoint" not in path
             if is_counting:

@@ -7,6 +7,7 @@ from unittest import mock
 
 from klamm.coordinators.shares import SHARE_STATE_TOPIC
 from klamm.kproto.errors import KafkaError
+from klamm.log.dirs.leftovers import FUTURE_SUFFIX
 from klamm.log.partition import swap
 from klamm.log.partition.partition_log import PartitionLog
 from klamm.server.replication.coordinator_partition import LocalCoordinatorPartition
@@ -73,7 +74,9 @@ class StorageChecker(logging.Handler):
 
         def increment_log_start_offset(log, offset):
             is_unsynced = offset > max(log.log_start_offset, log.synced_offset)
-            if log.topic == SHARE_STATE_TOPIC and is_unsynced and self._world.cluster.current_machine is not None:
+            # The copy of a move is synced before it serves, and a startup prefers it only if it is the longer log.
+            is_served = log.topic == SHARE_STATE_TOPIC and not log.directory.endswith(FUTURE_SUFFIX)
+            if is_served and is_unsynced and self._world.cluster.current_machine is not None:
                 self._world.cluster.fail(f"{log.directory} deletes share state before its snapshots are synced")
             usual_increment(log, offset)
 
