@@ -24,10 +24,10 @@ _LARGE_BYTES: Final = 65536
 
 
 class _Client:
-    """A client's connection. `number` is 0 if it is not logged, and `sent` has the start of an incomplete response."""
+    """A client's connection. `sent` has the start of an incomplete response."""
 
-    def __init__(self, number: int) -> None:
-        self.number = number
+    def __init__(self, *, is_logged: bool) -> None:
+        self.is_logged = is_logged
         self.waiting: deque[tuple[Exchange, Entry]] = deque(maxlen=_WAITING_MAX)
         self.sent = bytearray()
 
@@ -44,15 +44,15 @@ class ProxyLog:
             return
         frame = memoryview(exchange.request_frame)
         if (client := self._clients.get(link_id)) is None:
-            client = self._clients[link_id] = _Client(self.recorder.number_connection(frame))
-        if client.number:
-            entry = self.recorder.add_request(client.number, frame)
+            client = self._clients[link_id] = _Client(is_logged=self.recorder.admit(frame))
+        if client.is_logged:
+            entry = self.recorder.add_request(link_id, frame)
             if exchange.has_response:
                 client.waiting.append((exchange, entry))
 
     def on_sent(self, link_id: int, chunks: Chunks) -> None:
         """Record the responses that these bytes complete. A throttled response is sent in many pieces."""
-        if (client := self._clients.get(link_id)) is None or not client.number:
+        if (client := self._clients.get(link_id)) is None or not client.is_logged:
             return
         sent = client.sent
         for chunk in chunks:
@@ -68,8 +68,7 @@ class ProxyLog:
                 self._answered(exchange, memoryview(response)[4:])
 
     def open_connections(self) -> set[int]:
-        """Return the numbers that the open connections have in the log."""
-        return {client.number for client in self._clients.values()}
+        return set(self._clients)
 
     def on_close(self, link_id: int) -> None:
         self._clients.pop(link_id, None)

@@ -167,7 +167,7 @@ class NodeInProcess:
                 from klamm.server.network.request_log import BrokerRecorder
 
                 broker.keep_group_events()
-                self.request_recorder = self.request_recorder or BrokerRecorder()
+                self.request_recorder = self.request_recorder or BrokerRecorder(plan.last_connection)
                 self.request_recorder.attach(broker)
             if plan.holds_clients:
                 from klamm.server.network.injected_fault import hold_clients

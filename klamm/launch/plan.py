@@ -89,6 +89,8 @@ class NodePlan(NamedTuple):
     """Whether the broker pauses client requests until the controls resume them, for example after seeding."""
     logs_requests: bool = False
     """Whether the broker records its clients' requests, for the controls and the console's observations."""
+    last_connection: int = 0
+    """The last connection id of the broker's earlier processes. Its own ids follow, so that each is used once."""
     can_pause: bool = False
     """Whether controls can pause and isolate the node."""
     replaced_key_stores: Mapping[str, str] = {}

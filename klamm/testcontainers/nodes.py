@@ -249,7 +249,7 @@ def _replicas(topic: NewTopic, default: int) -> int:
 
 def _has_served(context: NodeContext) -> bool:
     recorder = context.broker.listeners.recorder
-    return recorder is not None and recorder.connection_count > 0
+    return recorder is not None and recorder.has_had_clients
 
 
 def _leave_lost_quorum(context: NodeContext) -> None:

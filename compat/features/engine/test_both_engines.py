@@ -21,6 +21,7 @@ from klamm.findings import Kind
 from klamm.system import real_time
 from klamm.testing import Cluster, ClusterError, ControlError, KlammWarning
 from tests.control.members import member, produce
+from tests.control.test_connection_numbers import check_rule_for_one_of_several_connections
 from tests.finding_kinds import stops
 from tests.observations.clients import kinds, make_all_mistakes
 
@@ -248,6 +249,10 @@ def test_fault_rules(cluster):
     never = pytest.raises(AssertionError, match=r"never applied; the brokers saw instead: Produce v\d+ .*: .*orders")
     with never, cluster.fault("drop", api="Produce", topic="other"):
         send(cluster.client_config, "orders", b"b")
+
+
+def test_a_rule_matches_the_connection_that_the_log_shows(cluster):
+    check_rule_for_one_of_several_connections(cluster, cluster.bootstrap_servers)
 
 
 @pytest.mark.parametrize("rule", [{"do": "hold"}, {"do": "delay", "ms": 600_000}, {"do": "throttle", "bytes_per_s": 1}])

@@ -12,7 +12,6 @@ from klamm.client import configs, groups, offsets, topics, transactions
 from klamm.client.reading import Reader
 from klamm.control.errors import ControlError, NotYet
 from klamm.control.node_context import per_engine
-from klamm.control.requests.collecting import Collector
 from klamm.control.rollback.earlier_data import EarlierData
 from klamm.control.topic_data.positions import group_offsets
 from klamm.control.topic_data.topics import CreatedTopics, automatic_topics
@@ -111,11 +110,7 @@ class Overview:
     async def add_waiting_clients(self, call: ControlCall) -> None:
         for node in call.cluster.brokers:
             if call.cluster.state_of(node) == "paused":
-                waiting, first = (
-                    await call.run_on(node, _waiting_clients),
-                    call.cluster.singleton(Collector).first_connection(node),
-                )
-                self.waiting[node.serving.node_id] = {first + number: each for number, each in waiting.items()}
+                self.waiting[node.serving.node_id] = await call.run_on(node, _waiting_clients)
 
     async def add_topics(self, call: ControlCall, preferred: Collection[str]) -> None:
         self.foreign_addresses = [each for own in await call.run_on_brokers(_foreign_addresses) for each in own]

@@ -47,12 +47,11 @@ class _Overview(NamedTuple):
 
     blocks: list[list[int]]
     dropped: list[int]
-    connection_count: int
     topic_names: dict[bytes, str]
 
 
 class _Saved(RequestRecorder):
-    """The log of a broker's earlier child processes. The connection numbers of each process continue the last one's."""
+    """The log of a broker's earlier child processes."""
 
     def __init__(self) -> None:
         self.names: dict[bytes, str] = {}
@@ -100,7 +99,7 @@ class Collector:
                     names |= overview.topic_names
                     for ring in rings:
                         copied, evicted = await _copy_ring(node, ring, overview)
-                        entries[ring] += _renumbered(copied, here.connection_count)
+                        entries[ring] += copied
                         dropped += evicted
                         starts_s += [_first_s(copied)] if evicted else []
         return NodeLog(node.serving.node_id, list(entries.values()), dropped, names, max(starts_s, default=-math.inf))
@@ -120,12 +119,8 @@ class Collector:
         try:
             numbers: set[int] = await node.call(_open_connections, ())
         except KafkaError:  # it is not running
-            return set()
-        return {self.first_connection(node) + number for number in numbers}
-
-    def first_connection(self, node: ControlledNode) -> int:
-        """Return what the log adds to a running broker's own connection numbers."""
-        return self._recorder(node).connection_count if self._is_in_child(node) else 0
+            numbers = set()
+        return numbers
 
     async def save(self, node: ControlledNode) -> None:
         """Move the log of a broker in a child process to this process. Raises KafkaError if the child has exited."""
@@ -135,17 +130,13 @@ class Collector:
         async with self._moving:
             overview: _Overview = await node.call(_overview, ())
             saved.names = dict(list((saved.names | overview.topic_names).items())[-_NAMES_MAX:])
-            first_connection = saved.connection_count
-            saved.connection_count += overview.connection_count
             for index, ring in enumerate(saved.rings):
                 is_last = False
                 while not is_last:
                     block, dropped, is_last = await node.call(_take_block, (index,))
                     ring.dropped += dropped
                     if block.size_bytes:
-                        ring.add_block(_renumbered(block.entries, first_connection), block.size_bytes)
-                        numbers = (each.connection for each in block.entries)
-                        saved.connection_count = max(saved.connection_count, max(numbers, default=0))
+                        ring.add_block(block.entries, block.size_bytes)
 
     async def clear(self, cluster: ControlledCluster) -> None:
         async with self._moving:
@@ -172,12 +163,6 @@ async def _copy_ring(node: ControlledNode, ring: int, overview: _Overview) -> tu
 
 def _first_s(entries: list[Entry]) -> float:
     return entries[0].time_s if entries else real_time.monotonic()
-
-
-def _renumbered(entries: list[Entry], first_connection: int) -> list[Entry]:
-    for entry in entries:
-        entry.connection += first_connection
-    return entries
 
 
 def _epoch_ms() -> float:
@@ -218,7 +203,6 @@ def _overview(context: NodeContext) -> _Overview:
     return _Overview(
         [[block.number for block in ring.blocks] for ring in recorder.rings],
         [ring.dropped for ring in recorder.rings],
-        recorder.connection_count,
         dict(recorder.topic_names()),
     )
 

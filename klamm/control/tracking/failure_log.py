@@ -39,7 +39,7 @@ _KINDS: Final = ("errors", "events", "warnings", "served", "logins")
 """The kinds of rows.
 
 "served" has the latest successful HTTP request for each service, method, path and schema. "logins" has the user of each
-authenticated connection, with the connection's number in the request log.
+authenticated connection.
 """
 
 
@@ -50,21 +50,14 @@ class _SavedRows:
         self.rows: dict[str, deque[ReportRow]] = {kind: deque(maxlen=_KEPT) for kind in _KINDS}
         self.until_ms: dict[int, int] = {}
 
-    async def newer(
-        self, cluster: ControlledCluster, node: ControlledNode, since_ms: int = 0
-    ) -> dict[str, list[ReportRow]]:
+    async def newer(self, node: ControlledNode, since_ms: int = 0) -> dict[str, list[ReportRow]]:
         """Return the rows of a broker that are not saved yet. Raises KafkaError if it is not running."""
         since_ms = max(since_ms, self.until_ms.get(node.serving.node_id, 0))
         rows: dict[str, list[ReportRow]] = await node.call(_report_rows, [since_ms])
-        if logins := rows.get("logins"):
-            from klamm.control.requests.collecting import Collector  # startup does not need this module
-
-            first = cluster.singleton(Collector).first_connection(node)
-            rows["logins"] = [row | {"connection": row["connection"] and first + row["connection"]} for row in logins]
         return rows
 
-    async def save(self, cluster: ControlledCluster, node: ControlledNode) -> None:
-        for kind, rows in (await self.newer(cluster, node)).items():
+    async def save(self, node: ControlledNode) -> None:
+        for kind, rows in (await self.newer(node)).items():
             self.rows[kind] += rows
             times = [self.until_ms.get(node.serving.node_id, 0), *(row["time"] for row in rows)]
             self.until_ms[node.serving.node_id] = max(times)
@@ -73,9 +66,7 @@ class _SavedRows:
 async def begin_report(call: ControlCall) -> None:
     """Start recording in all brokers."""
     call.cluster.on_reset["report"] = _forget
-    save = partial(call.cluster.singleton(_SavedRows).save, call.cluster)
-    # This comes first, because saving the request log advances the connection numbers to those of the next process.
-    call.cluster.before_end = {"report": save, **call.cluster.before_end}
+    call.cluster.before_end["report"] = call.cluster.singleton(_SavedRows).save
     await call.cluster.repeat("report", _begin_report)
 
 
@@ -97,7 +88,7 @@ async def recorded_rows(cluster: ControlledCluster, since_ms: int) -> dict[str, 
 
     async def add(node: ControlledNode) -> None:
         with contextlib.suppress(KafkaError):
-            for kind, rows in (await saved.newer(cluster, node, since_ms)).items():
+            for kind, rows in (await saved.newer(node, since_ms)).items():
                 merged[kind] += rows
 
     await asyncio.gather(*map(add, cluster.brokers))
@@ -170,13 +161,13 @@ class _Failures:
         self._broker, self._controllers = broker, broker.config.listeners.controller_names
         self.rows: deque[ReportRow] = deque(maxlen=_KEPT)
         self.served: dict[tuple[str, str, str, int], int] = {}
-        self.logins: dict[tuple[str, int], ReportRow] = {}
+        self.logins: dict[int, ReportRow] = {}
         self.began_ms = real_time.time_ns() // 1_000_000
         self._noted = WeakSet[Exception]()
         """The errors that `watch` has seen. The listener reports them again when it closes their connections."""
 
     def watch(self, context: RequestContext, result: object) -> None:
-        if context.principal != ANONYMOUS and (context.listener_name, context.connection_id) not in self.logins:
+        if context.principal != ANONYMOUS and context.connection_id not in self.logins:
             self._note_login(context)
         if isinstance(result, Message):
             if has_errors(result):
@@ -187,14 +178,14 @@ class _Failures:
             self._note(context, result)
 
     def _note_login(self, context: RequestContext) -> None:
-        now_ms, key = self._broker.clock.time_ms(), (context.listener_name, context.connection_id)
-        earlier, connection = self.logins.get(key, {}), self._broker.listeners.connection(*key)
-        log = None if connection is None else connection.log
-        self.logins[key] = {
+        if context.listener_name in self._controllers:  # its connections have the same ids as those of clients
+            return
+        now_ms = self._broker.clock.time_ms()
+        self.logins[context.connection_id] = {
             "time": now_ms,
-            "login_time": earlier.get("login_time", now_ms),
+            "login_time": self.logins.get(context.connection_id, {}).get("login_time", now_ms),
             "node": self._broker.node_id,
-            "connection": earlier.get("connection", 0) if log is None else log.number,  # 0: it is not in the log
+            "connection": context.connection_id,
             "client_id": context.client_id,
             "principal": context.principal,
         }

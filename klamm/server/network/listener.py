@@ -210,9 +210,6 @@ class Listener:
         """The open connections."""
         return list(self._connections.values())
 
-    def connection(self, connection_id: int) -> Connection | None:
-        return self._connections.get(connection_id)
-
     def is_turn_over(self) -> bool:
         now_ms = self.clock.monotonic_ms()
         if self._turn_end_ms is None:

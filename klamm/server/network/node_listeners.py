@@ -79,7 +79,8 @@ class NodeListeners:
         self._reached: ReachedAddresses | None = None
         self._controllers: list[Listener] = []
         self._brokers: dict[ConfiguredEndpoint, Listener] = {}
-        self._connection_ids = itertools.count(1)
+        self.connection_ids = itertools.count(1)
+        """The ids of all listeners except the controller's."""
         self._guards: dict[str, ListenerGuard | None] = {}
         self._checked_guards: dict[ConfiguredEndpoint, tuple[Mapping[str, str], ListenerGuard]] = {}
         """The guards that the checks have created, each with the settings that it was created from."""
@@ -123,7 +124,7 @@ class NodeListeners:
         )
         listener.on_rejection = self._broker.request_counts.rejected
         if is_for_clients:
-            listener.ids = self._connection_ids
+            listener.ids = self.connection_ids
         if is_for_clients and self.recorder is not None:
             listener.new_connection = self.recorder.new_connection
         return listener
@@ -153,11 +154,6 @@ class NodeListeners:
     def connections(self) -> list[tuple[str, Connection]]:
         """Return the connections of clients and other brokers, each with its listener's name."""
         return [(listener.name, each) for listener in self._brokers.values() for each in listener.connections]
-
-    def connection(self, listener_name: str, connection_id: int) -> Connection | None:
-        """Return an open connection of a client or another broker. A controller listener has ids of its own."""
-        named = (each for each in self._brokers.values() if each.name == listener_name)
-        return next((each.connection(connection_id) for each in named), None)
 
     def end_throttling(self) -> None:
         """Resume the connections and listeners that have exceeded a quota, and forget the connection rates."""

@@ -10,6 +10,7 @@ it is written, so a request that a client sends after that response always has a
 
 from __future__ import annotations
 
+import itertools
 from collections import deque
 from functools import cache, partial
 from typing import TYPE_CHECKING, Final
@@ -138,17 +139,16 @@ class RequestRecorder:
         self.rings = Ring(), Ring(), Ring()
         self.by_api = [self.rings[index] for index in _RING_BY_API]
         """The ring for each value of an API key's low byte."""
-        self.connection_count = 0
+        self.has_had_clients = False
 
-    def number_connection(self, first_frame: memoryview) -> int:
-        """Return the next connection number, or 0 if the connection is not a client's and must not be logged."""
+    def admit(self, first_frame: memoryview) -> bool:
+        """Return whether a connection is a client's, so that it must be logged."""
         try:
-            if is_service(read_request_header(first_frame).client_id):
-                return 0
+            is_client = not is_service(read_request_header(first_frame).client_id)
         except ProtocolError:
-            return 0
-        self.connection_count += 1
-        return self.connection_count
+            return False
+        self.has_had_clients |= is_client
+        return is_client
 
     def add_request(self, connection: int, frame: memoryview) -> Entry:
         """Record a request frame that has at least a header's 10 bytes."""
@@ -189,21 +189,27 @@ def _outliners() -> tuple[Callable[[memoryview], Outline], Callable[[Chunks, boo
 
 
 class BrokerRecorder(RequestRecorder):
-    """The recorder of a klamm broker. It can outlive the broker, and continue with the broker's next run."""
+    """The recorder of a klamm broker. It can outlive the broker, and continue with the broker's next run.
 
-    def __init__(self) -> None:
+    A connection's number in the log is its id, which fault rules match too. The ids of a run follow `last_connection`.
+    """
+
+    def __init__(self, last_connection: int = 0) -> None:
         super().__init__(lambda: self._former_topics | {key: topic.name for key, topic in self._topics.items()})
+        self.last_connection = last_connection
         self._topics: Mapping[bytes, TopicImage] = {}
         self._former_topics: dict[bytes, str] = {}
 
     def attach(self, broker: Broker) -> None:
         """Record the requests of a broker that has not opened its listeners yet."""
         broker.listeners.recorder = self
+        broker.listeners.connection_ids = itertools.count(self.last_connection + 1)
         broker.metadata.add_publisher(self._publish)
         self._remember(self._topics)  # a restore drops topics without deleting them
         self._topics = broker.metadata.image.topics.by_id
 
     def new_connection(self, hooks: ConnectionHooks, connection_id: int) -> Connection:
+        self.last_connection = connection_id
         return LoggedConnection(hooks, connection_id, self)
 
     def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -277,8 +283,8 @@ class LoggedConnection(Connection):
     def _begin_log(self, recorder: RequestRecorder, frames: list[memoryview]) -> None:
         if frames:
             self.on_requests = None
-            if number := recorder.number_connection(frames[0]):
-                self.log = ConnectionLog(recorder, number, lambda: not (self.is_busy or self._out))
+            if recorder.admit(frames[0]):
+                self.log = ConnectionLog(recorder, self.id, lambda: not (self.is_busy or self._out))
                 self.on_requests = partial(_log_requests, self.log)
                 self.on_requests(frames)
 

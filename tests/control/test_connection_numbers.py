@@ -1,0 +1,52 @@
+"""A connection has one number, which `requests` shows and fault rules match."""
+
+import socket
+
+import pytest
+
+from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from klamm.testing import Cluster
+from klamm.testing.wire import WireClient
+
+CONFIG = {"listeners": "A://127.0.0.1:0,B://127.0.0.1:0", "listener.security.protocol.map": "A:PLAINTEXT,B:PLAINTEXT"}
+
+
+def ports_of(context):
+    return [each.port for each in context.broker.metadata.image.cluster.brokers[1].listeners.values()]
+
+
+def ask(client):
+    client.ask(ApiVersionsRequest(), 0, ApiVersionsResponse)
+
+
+def check_rule_for_one_of_several_connections(cluster, address):
+    """Return the rule, which has two hits."""
+    host, port = address.rsplit(":", 1)
+    socket.create_connection((host, int(port))).close()  # a probe, which sends no request
+    with WireClient(address) as before, WireClient(address) as chosen, WireClient(address) as after:
+        for client in (before, after, chosen):
+            ask(client)
+        number = cluster.requests("ApiVersions")[-1]["connection"]
+        rule = cluster.fault("count", api="ApiVersions", connection=number)
+        for client in (before, chosen, chosen, after):
+            ask(client)
+        assert rule.hits == 2
+    return rule
+
+
+@pytest.mark.parametrize("process", [False, True])
+def test_a_rule_matches_only_the_connection_that_the_log_shows_also_after_a_restart(process):
+    with Cluster(process=process) as cluster:
+        first = check_rule_for_one_of_several_connections(cluster, cluster.bootstrap_servers)
+        cluster.nodes[1].restart()
+        check_rule_for_one_of_several_connections(cluster, cluster.bootstrap_servers)
+        assert first.hits == 2
+        assert len({each["connection"] for each in cluster.requests("ApiVersions")}) == 6
+
+
+def test_the_connections_of_two_listeners_have_different_numbers():
+    with Cluster(config=CONFIG) as cluster:
+        for port in cluster._host.run_in_node(ports_of) * 3:
+            with WireClient(f"127.0.0.1:{port}") as client:
+                ask(client)
+        assert len({each["connection"] for each in cluster.requests("ApiVersions")}) == 6
