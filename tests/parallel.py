@@ -6,6 +6,7 @@ result to a controller.
 
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -81,14 +82,17 @@ class Processes:
 
     def run(self, share):
         """Return the share's result, or None if another share's failure has stopped it."""
-        with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
-            table = Path(folder, "times.tsv")
-            process = self._start([*self._options, f"--times={table}", *share], folder)
-            if process is None:
-                return None
-            with process:
-                output = "".join(self._lines_with_progress(process, share))
-            result = Result(share, process.returncode, re.sub(r"\x1b\[[0-9;]*m", "", output), times.read(table))
+        folder = tempfile.mkdtemp()
+        table = Path(folder, "times.tsv")
+        process = self._start([*self._options, f"--times={table}", *share], folder)
+        if process is None:
+            shutil.rmtree(folder)
+            return None
+        with process:
+            output = "".join(self._lines_with_progress(process, share))
+        result = Result(share, process.returncode, re.sub(r"\x1b\[[0-9;]*m", "", output), times.read(table))
+        if self._is_stopped or not result.failures:  # a failure's message may name files in it
+            shutil.rmtree(folder, ignore_errors=True)
         self.percentages[share] = 100
         if self._is_stopped:
             return None

@@ -27,7 +27,7 @@ def test_soak(): pass
 @pytest.fixture
 def project(tmp_path, monkeypatch):
     """A checkout with klamm's test configuration, but without its tests."""
-    for folder in ("tests", ".ci"):
+    for folder in ("tests", ".ci", "temporary"):
         (tmp_path / folder).mkdir()
     shutil.copy(ROOT / "conftest.py", tmp_path)
     for name in ("conftest", "__main__", "parallel", "tiers", "times", "loop_watchdog"):
@@ -36,6 +36,7 @@ def project(tmp_path, monkeypatch):
         "[pytest]\ntestpaths = tests\nmarkers =\n slow\n only_in_all\n soak\n not_in_ci"
     )
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
+    monkeypatch.setenv("TMPDIR", str(tmp_path / "temporary"))
     return tmp_path
 
 
@@ -303,8 +304,13 @@ def test_a_run_leaves_the_temporary_files_of_other_pytest_processes_alone(projec
     earlier = [shared / f"pytest-of-{getpass.getuser()}/pytest-{number}" for number in range(5)]
     for folder in earlier:
         folder.mkdir(parents=True)
-    monkeypatch.setenv("TMPDIR", str(shared))
     monkeypatch.delenv("PYTEST_DEBUG_TEMPROOT", raising=False)
     write(project, it="def test_it(tmp_path): (tmp_path / 'file').touch()")
     assert passed(project, "tests") == ["it"]
     assert sorted(shared.glob("*/*")) == earlier
+
+
+def test_the_files_of_a_failed_test_are_kept(project):
+    write(project, it="def test_it(tmp_path): (tmp_path / 'broker.log').touch(); assert False")
+    assert run(project, "tests").returncode == 1
+    assert list((project / "temporary").rglob("broker.log"))
