@@ -14,6 +14,7 @@ from klamm.kproto.errors import KAFKA_STORAGE_ERROR, KafkaError
 from klamm.log.dirs import future_log
 from klamm.log.disk.log_dir import FileInUse
 from klamm.metadata.image.image import TOPIC_RESOURCE
+from klamm.runtime.entropy import SeededEntropy
 from klamm.runtime.reply import Reply
 from klamm.server.node import Node
 from klamm.server.shares import share_records
@@ -292,6 +293,7 @@ async def prune_share_state_during_a_move(world, changes_before_cut):
         is_change = world.cluster.current_machine is machine and operation in DISK_CHANGES
         if is_pruned and is_change and next(changes) == 0:
             world.storage.damaged.add(1)
+            machine.disk._entropy = SeededEntropy(changes_before_cut)  # each cut loses other writes
             machine.crash_inside_call(is_power_cut=True)
 
     await world.create(1)
@@ -312,6 +314,9 @@ async def prune_share_state_during_a_move(world, changes_before_cut):
         machine.disk.before_operation = count
         await until(lambda: not machine.is_running or copy.log_start_offset > 0)
         assert not machine.is_running or copy.log_start_offset > copy.synced_offset
+        if machine.is_running:
+            machine.owner.call(logs.checkpoint_log_start_offsets)
+            await asyncio.sleep(0.1)
     await until(lambda: not machine.is_running or not logs.futures)
     machine.disk.before_operation = None
     was_cut = not machine.is_running
@@ -319,7 +324,7 @@ async def prune_share_state_during_a_move(world, changes_before_cut):
     await world.settle()
     groups = [{"group_id": "g", "topics": [{"topic_name": "t", "partitions": [0]}]}]
     response = await ask("DescribeShareGroupOffsets", groups=groups)
-    assert response.groups[0].topics[0].partitions[0].start_offset in (5, 6, 7)
+    assert response.groups[0].topics[0].partitions[0].start_offset in (6, 7)
     return was_cut
 
 

@@ -74,7 +74,7 @@ class StorageChecker(logging.Handler):
 
         def increment_log_start_offset(log, offset):
             is_unsynced = offset > max(log.log_start_offset, log.synced_offset)
-            # The copy of a move is synced before it serves, and a startup prefers it only if it is the longer log.
+            # The copy of a move is synced before it serves. It replaces an existing replica only if it lacks nothing.
             is_served = log.topic == SHARE_STATE_TOPIC and not log.directory.endswith(FUTURE_SUFFIX)
             if is_served and is_unsynced and self._world.cluster.current_machine is not None:
                 self._world.cluster.fail(f"{log.directory} deletes share state before its snapshots are synced")
