@@ -247,6 +247,18 @@ def test_a_gap_does_not_hide_records_from_the_near_future(cluster):
     assert found.offset == 3
 
 
+@pytest.mark.parametrize("days", [-30, 30])
+def test_the_gap_before_a_refused_timestamp_does_not_hide_the_next_record(cluster, days):
+    cluster.create_topic("strict", config={"message.timestamp.before.max.ms": 60_000})
+    now_ms = int(time.time() * 1000)
+    with pytest.raises(ControlError, match="INVALID_TIMESTAMP"):
+        cluster.produce("strict", "refused", timestamp=now_ms + days * 86_400_000, gap=3)
+    written = cluster.produce("strict", "a")
+    with closing(Consumer(cluster.client_config | {"group.id": "g"})) as consumer:
+        (found,) = consumer.offsets_for_times([TopicPartition("strict", 0, 0)], 60)
+    assert found.offset == written["records"][0]["offset"]
+
+
 @pytest.mark.parametrize("is_first", [True, False])
 def test_a_gap_does_not_hide_later_records_from_a_search_by_time(cluster, is_first):
     now_ms = int(time.time() * 1000)

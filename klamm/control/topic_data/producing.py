@@ -350,7 +350,8 @@ def _skip_offsets(context: NodeContext, partition: TopicPartition, count: int, n
     replica, now_ms = context.broker.replicas.get(*partition), context.broker.kafka_clock.time_ms()
     newest_ms = max(segment.max_timestamp for segment in replica.log.segments)
     config = replica.log.config
-    if config.is_log_append_time or next_ms > now_ms + config.message_timestamp_after_max_ms:
+    is_accepted = -config.message_timestamp_before_max_ms <= next_ms - now_ms <= config.message_timestamp_after_max_ms
+    if config.is_log_append_time or not is_accepted:
         next_ms = now_ms  # the broker will replace or refuse that timestamp
     timestamp_ms = newest_ms if newest_ms >= 0 else next_ms
     batch = build_batch([], base_offset=0, last_offset=count - 1, max_timestamp=timestamp_ms)
