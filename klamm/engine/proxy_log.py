@@ -68,7 +68,7 @@ class ProxyLog:
                 self._answered(exchange, memoryview(response)[4:])
 
     def open_connections(self) -> set[int]:
-        return set(self._clients)
+        return {link_id for link_id, client in self._clients.items() if client.is_logged}
 
     def on_close(self, link_id: int) -> None:
         self._clients.pop(link_id, None)

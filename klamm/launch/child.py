@@ -43,6 +43,8 @@ ARGUMENTS: Final = ("-P", "-m", "klamm.launch.child")
 -P keeps modules in the user's working directory from shadowing Python's own.
 """
 _OUTPUT_LINES: Final = 40
+_CONNECTIONS_PER_RUN: Final = 10**9
+"""Each run of a child gets its own range of connection ids, because one that crashes cannot say which it has used."""
 _PARENT_EXITED: Final = b"parent exited"
 """The line that the child adds to its own commands when the parent's pipe closes."""
 _LAST_LINES: Final = (b"stop", _PARENT_EXITED)
@@ -80,6 +82,7 @@ class NodeProcess:
         self._output = deque[str](maxlen=_OUTPUT_LINES)
         self._response: asyncio.Future[None] = self._loop.create_future()
         self._numbers, self._calls = itertools.count(), dict[int, asyncio.Future[Any]]()
+        self._last_connections = itertools.count(0, _CONNECTIONS_PER_RUN)
 
     async def start(self) -> None:
         """Start the child, and wait until it serves. Raises NodeExited or OSError.
@@ -92,7 +95,8 @@ class NodeProcess:
         # The name only makes the process recognizable in `ps`.
         arguments = [*ARGUMENTS, self.name]
         self.process = processes.ChildProcess(arguments, self._on_message, self._on_line, self._on_exit)
-        await self._request(json.dumps({"plan": self.plan._asdict(), "logs": self._logs, "reports_registration": True}))
+        plan = self.plan._replace(last_connection=next(self._last_connections))
+        await self._request(json.dumps({"plan": plan._asdict(), "logs": self._logs, "reports_registration": True}))
         if not self.is_ready:
             message = f"{self.name} ended with {processes.status_text(self.status)} before it was ready"
             raise NodeExited(message, "\n".join(self._output))

@@ -43,8 +43,6 @@ async def take_control(
     if has_controls and cluster.brokers:  # a node that is only a controller has no clients to observe
         await start_observing(cluster)
         manage_request_log(cluster)
-        # This comes last, so that it covers every connection in what the other callbacks have saved.
-        cluster.before_end["connections"] = partial(_continue_connection_ids, nodes)
         await prepare_for_tests(cluster.new_call(timeout_s), plan.spec)
     if plan.spec.faults:
         from klamm.control.disruptions.faults import adopt
@@ -109,18 +107,6 @@ def manage_request_log(cluster: ControlledCluster) -> None:
         await cluster.singleton(Collector).save(node)
 
     cluster.on_reset["requests"], cluster.before_end["requests"] = clear, save
-
-
-async def _continue_connection_ids(nodes: Sequence[NodeRunner], ending: ControlledNode) -> None:
-    """Change a broker's plan so that its next process uses none of the connection ids of this one."""
-    node = next(each for each in nodes if each is ending)
-    last_connection = await node.call(_last_connection, ())
-    node.plan = node.plan._replace(last_connection=last_connection)
-
-
-def _last_connection(context: NodeContext) -> int:
-    recorder = context.broker.listeners.recorder
-    return 0 if recorder is None else recorder.last_connection
 
 
 async def _keep_settlements(cluster: ControlledCluster) -> None:

@@ -90,7 +90,7 @@ class NodePlan(NamedTuple):
     logs_requests: bool = False
     """Whether the broker records its clients' requests, for the controls and the console's observations."""
     last_connection: int = 0
-    """The last connection id of the broker's earlier processes. Its own ids follow, so that each is used once."""
+    """The highest connection id that the broker's earlier processes may have used."""
     can_pause: bool = False
     """Whether controls can pause and isolate the node."""
     replaced_key_stores: Mapping[str, str] = {}

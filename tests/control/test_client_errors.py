@@ -404,7 +404,7 @@ def test_users_are_recognized_after_the_restart_of_a_child_process(tmp_path):
 def check_missing_acl(cluster, meanwhile=lambda: None):
     cluster.create_topic("t")
     host, port = cluster.bootstrap_servers.rsplit(":", 1)
-    for _ in range(3):  # connections without a request, which the request log does not count
+    for _ in range(3):  # connections without a request, which are not in the request log
         socket.create_connection((host, int(port))).close()
     send(cluster, cluster.client_config | ALICE, topic="t")
     deliver(cluster.client_config, "t")  # another user with the same client id

@@ -1,9 +1,12 @@
 """A connection has one number, which `requests` shows and fault rules match."""
 
+import os
+import signal
 import socket
 
 import pytest
 
+from compat.harness.waiting import wait_until
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.testing import Cluster
 from klamm.testing.wire import WireClient
@@ -50,3 +53,14 @@ def test_the_connections_of_two_listeners_have_different_numbers():
             with WireClient(f"127.0.0.1:{port}") as client:
                 ask(client)
         assert len({each["connection"] for each in cluster.requests("ApiVersions")}) == 6
+
+
+@pytest.mark.posix("it sends SIGKILL")
+def test_a_rule_does_not_match_the_connections_after_a_crash():
+    with Cluster(process=True) as cluster:
+        first = check_rule_for_one_of_several_connections(cluster, cluster.bootstrap_servers)
+        os.kill(cluster.nodes[1].pid, signal.SIGKILL)
+        wait_until(lambda: not cluster.nodes[1].is_running)
+        cluster.nodes[1].start()
+        check_rule_for_one_of_several_connections(cluster, cluster.bootstrap_servers)
+        assert first.hits == 2

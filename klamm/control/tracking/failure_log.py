@@ -178,8 +178,6 @@ class _Failures:
             self._note(context, result)
 
     def _note_login(self, context: RequestContext) -> None:
-        if context.listener_name in self._controllers:  # its connections have the same ids as those of clients
-            return
         now_ms = self._broker.clock.time_ms()
         self.logins[context.connection_id] = {
             "time": now_ms,

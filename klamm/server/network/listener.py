@@ -92,7 +92,7 @@ class Listener:
         """The factory for connections. The request log replaces it."""
         self.on_rejection: Callable[[str, Rejection], None] = lambda listener_name, rejection: None
         self.ids: Iterator[int] = itertools.count(1)
-        """The connections' ids. A broker's listeners share them, because its tables are keyed by the id alone."""
+        """The connections' ids. They must be unique in a node, because its tables are keyed by the id alone."""
         self.accepted_count = 0
         self._listening: Listening | None = None
         self._host = ""

@@ -80,7 +80,8 @@ class NodeListeners:
         self._controllers: list[Listener] = []
         self._brokers: dict[ConfiguredEndpoint, Listener] = {}
         self.connection_ids = itertools.count(1)
-        """The ids of all listeners except the controller's."""
+        self._controller_connection_ids = itertools.count(-2, -1)
+        """These are negative, so that they differ from those of clients. -1 stands for a request without a socket."""
         self._guards: dict[str, ListenerGuard | None] = {}
         self._checked_guards: dict[ConfiguredEndpoint, tuple[Mapping[str, str], ListenerGuard]] = {}
         """The guards that the checks have created, each with the settings that it was created from."""
@@ -123,8 +124,7 @@ class NodeListeners:
             tls=None if guard is None or guard.tls is None else guard.tls.context,
         )
         listener.on_rejection = self._broker.request_counts.rejected
-        if is_for_clients:
-            listener.ids = self.connection_ids
+        listener.ids = self.connection_ids if is_for_clients else self._controller_connection_ids
         if is_for_clients and self.recorder is not None:
             listener.new_connection = self.recorder.new_connection
         return listener
