@@ -8,7 +8,7 @@ from klamm.findings import Kind
 from tools.docs.markdown import document
 
 _INTRODUCTION: Final = """\
-If the evidence shows what is right, klamm does that. If it only shows a mistake, klamm refuses before it changes
+If klamm can tell what you mean, it does that. If it can only tell that there is a mistake, it refuses before it changes
 anything, and the message names the cause and the kind of finding. A command then exits with status 1. Where correct use
 can look the same, klamm only warns. In a test, a kind that stops fails the test, and the other kinds are
 [warnings](testing.md#warnings).
