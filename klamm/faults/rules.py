@@ -93,7 +93,7 @@ class Ranges:
     def _range(text: str, key: str) -> tuple[int, int]:
         try:
             if text.endswith("+"):
-                return int(text[:-1]), 0x7FFFFFFF
+                return int(text[:-1]), 2**63
             low, _, high = text.partition("-")
             return int(low), int(high or low)
         except ValueError:

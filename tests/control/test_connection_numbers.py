@@ -64,3 +64,13 @@ def test_a_rule_does_not_match_the_connections_after_a_crash():
         cluster.nodes[1].start()
         check_rule_for_one_of_several_connections(cluster, cluster.bootstrap_servers)
         assert first.hits == 2
+
+
+def test_an_open_range_matches_the_numbers_after_several_restarts():
+    with Cluster(process=True) as cluster:
+        for _ in range(3):
+            cluster.nodes[1].restart()
+        rule = cluster.fault("count", api="ApiVersions", connection="1+")
+        with WireClient(cluster.bootstrap_servers) as client:
+            ask(client)
+        assert rule.hits == 1

@@ -81,7 +81,7 @@ class NodeListeners:
         self._brokers: dict[ConfiguredEndpoint, Listener] = {}
         self.connection_ids = itertools.count(1)
         self._controller_connection_ids = itertools.count(-2, -1)
-        """These are negative, so that they differ from those of clients. -1 stands for a request without a socket."""
+        """A controller's ids are negative, so that no client has the same. -1 is for requests without a socket."""
         self._guards: dict[str, ListenerGuard | None] = {}
         self._checked_guards: dict[ConfiguredEndpoint, tuple[Mapping[str, str], ListenerGuard]] = {}
         """The guards that the checks have created, each with the settings that it was created from."""
