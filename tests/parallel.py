@@ -91,7 +91,9 @@ class Processes:
         with process:
             output = "".join(self._lines_with_progress(process, share))
         result = Result(share, process.returncode, re.sub(r"\x1b\[[0-9;]*m", "", output), times.read(table))
-        if self._is_stopped or not result.failures:  # a failure's message may name files in it
+        if result.failures and not self._is_stopped:
+            print(f"The files of the failed tests are kept in {folder}.")
+        else:
             shutil.rmtree(folder, ignore_errors=True)
         self.percentages[share] = 100
         if self._is_stopped:
