@@ -8,9 +8,9 @@ from klamm.findings import Kind
 from tools.docs.markdown import document
 
 _INTRODUCTION: Final = """\
-If klamm can tell what you mean, it does that. If it can only tell that there is a mistake, it refuses before it changes
-anything, and the message names the cause and the kind of finding. A command then exits with status 1. Where correct use
-can look the same, klamm only warns. In a test, a kind that stops fails the test, and the other kinds are
+If your input is flawed but its meaning is clear, klamm does what you mean. For other mistakes, it refuses before it
+changes anything, and the message names the cause and the kind of finding. A command then exits with status 1. Where
+correct use can look the same, klamm only warns. In a test, a kind that stops fails the test, and the other kinds are
 [warnings](testing.md#warnings).
 
 To go on in spite of a finding, or to hide a warning, allow its kind:
