@@ -15,6 +15,7 @@ import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
@@ -82,19 +83,19 @@ class Processes:
 
     def run(self, share):
         """Return the share's result, or None if another share's failure has stopped it."""
-        folder = tempfile.mkdtemp()
-        table = Path(folder, "times.tsv")
-        process = self._start([*self._options, f"--times={table}", *share], folder)
-        if process is None:
-            shutil.rmtree(folder)
-            return None
-        with process:
-            output = "".join(self._lines_with_progress(process, share))
-        result = Result(share, process.returncode, re.sub(r"\x1b\[[0-9;]*m", "", output), times.read(table))
-        if result.failures and not self._is_stopped:
-            print(f"The files of the failed tests are kept in {folder}.")
-        else:
-            shutil.rmtree(folder, ignore_errors=True)
+        with ExitStack() as cleanup:
+            folder = tempfile.mkdtemp()
+            cleanup.callback(shutil.rmtree, folder, ignore_errors=True)
+            table = Path(folder, "times.tsv")
+            process = self._start([*self._options, f"--times={table}", *share], folder)
+            if process is None:
+                return None
+            with process:
+                output = "".join(self._lines_with_progress(process, share))
+            result = Result(share, process.returncode, re.sub(r"\x1b\[[0-9;]*m", "", output), times.read(table))
+            if result.failures and not self._is_stopped:
+                cleanup.pop_all()
+                print(f"The files of the failed tests are kept in {folder}.")
         self.percentages[share] = 100
         if self._is_stopped:
             return None
