@@ -17,6 +17,7 @@ from klamm.control.tracking.member_tracker import MEMBER_APIS, MEMBERSHIP_APIS, 
 from klamm.engine.proxy_log import ProxyLog
 from klamm.faults import rules
 from klamm.faults.items import items_of, items_text
+from klamm.faults.rule_set import missed_text
 from klamm.kproto import apis
 from klamm.kproto.batch_header import complete_headers
 from klamm.kproto.errors import ProtocolError
@@ -197,7 +198,7 @@ class FaultProxy:
                 items = "" if body is None else items_text(items_of(body, self._names))
                 header = f"{exchange.name} v{exchange.version} from {exchange.client_id} at node {self._node_id}"
                 text = f"{header}: {items}" if items else header
-                misses[text] = None
+                misses[missed_text(rule, text, link.id)] = None
 
     def on_response(self, link: WatchedLink, exchange: Exchange, took_ms: float) -> None:
         if exchange.api is None:

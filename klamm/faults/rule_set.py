@@ -98,6 +98,11 @@ def request_text(api_key: int, version: int, client_id: str | None, node_id: int
     return f"{header}: {named}" if named else header
 
 
+def missed_text(rule: Rule, request: str, connection_id: int) -> str:
+    """Describe a request that `rule` has not matched. The connection matters only if the rule names one."""
+    return request if rule.connections is None else f"{request} on connection {connection_id}"
+
+
 class RuleSet:
     """An ordered list of fault rules."""
 

@@ -74,3 +74,31 @@ def test_an_open_range_matches_the_numbers_after_several_restarts():
         with WireClient(cluster.bootstrap_servers) as client:
             ask(client)
         assert rule.hits == 1
+
+
+def test_a_connection_keeps_its_number_and_its_rule_across_restores():
+    with Cluster() as cluster, WireClient(cluster.bootstrap_servers) as kept:
+        ask(kept)
+        rule = cluster.fault("count", api="ApiVersions", connection=cluster.requests()[-1]["connection"])
+        snapshot = cluster.snapshot()
+        for _ in range(2):
+            with WireClient(cluster.bootstrap_servers) as other:
+                ask(other)
+            cluster.restore(snapshot)
+            ask(kept)
+        assert rule.hits == 2
+        assert len({each["connection"] for each in cluster.requests("ApiVersions")}) == 3
+
+
+def check_unused_rule_names_the_connections(cluster):
+    with WireClient(cluster.bootstrap_servers) as client:
+        ask(client)
+        number = cluster.requests("ApiVersions")[-1]["connection"]
+        unused = pytest.raises(AssertionError, match=rf"saw instead: .*ApiVersions .* on connection {number}\b")
+        with unused, cluster.fault("count", api="ApiVersions", connection=number + 1000):
+            ask(client)
+
+
+def test_an_unused_rule_for_a_connection_names_the_connections():
+    with Cluster() as cluster:
+        check_unused_rule_names_the_connections(cluster)

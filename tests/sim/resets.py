@@ -46,7 +46,7 @@ class ResetWorld:
         }
         self.cluster, self.history = SimCluster(seed, layout, SETTINGS | replication), History()
         self.cluster.is_traced = is_traced
-        self.controlled = take_control(self.cluster, is_in_memory=True)
+        self.controlled = take_control(self.cluster, is_in_memory=True, logs_requests=True)
         clients = [Client(self.cluster, self.history, f"c{number}") for number in range(3)]
         self.producers = [
             IdempotentProducer(clients[0], "pipelined", 5),

@@ -21,7 +21,10 @@ from klamm.findings import Kind
 from klamm.system import real_time
 from klamm.testing import Cluster, ClusterError, ControlError, KlammWarning
 from tests.control.members import member, produce
-from tests.control.test_connection_numbers import check_rule_for_one_of_several_connections
+from tests.control.test_connection_numbers import (
+    check_rule_for_one_of_several_connections,
+    check_unused_rule_names_the_connections,
+)
 from tests.finding_kinds import stops
 from tests.observations.clients import kinds, make_all_mistakes
 
@@ -253,6 +256,7 @@ def test_fault_rules(cluster):
 
 def test_a_rule_matches_the_connection_that_the_log_shows(cluster):
     check_rule_for_one_of_several_connections(cluster, cluster.bootstrap_servers)
+    check_unused_rule_names_the_connections(cluster)
 
 
 @pytest.mark.parametrize("rule", [{"do": "hold"}, {"do": "delay", "ms": 600_000}, {"do": "throttle", "bytes_per_s": 1}])

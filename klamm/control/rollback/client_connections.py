@@ -96,7 +96,7 @@ class ClientConnections(contextlib.ExitStack):
         detached, self._detached = self._detached, []
         for node_id, name, transport, old, group_ids in detached:
             if (node_id, name) in listeners and not transport.is_closing():
-                connection = listeners[node_id, name].adopt(transport)
+                connection = listeners[node_id, name].adopt(transport, old.id)
                 connection.greeting = old.greeting
                 members[node_id].fence(connection, group_ids)
             else:

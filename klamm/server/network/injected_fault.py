@@ -12,7 +12,7 @@ from klamm.faults.corruption import FetchedBatches
 from klamm.faults.effects import effect_on
 from klamm.faults.injected_errors import inject_error, injected_response
 from klamm.faults.items import topic_of
-from klamm.faults.rule_set import Candidate, RuleSet, decide, request_text
+from klamm.faults.rule_set import Candidate, RuleSet, decide, missed_text, request_text
 from klamm.faults.sessions import FetchSessionTracker
 from klamm.kproto import apis
 from klamm.kproto.errors import ProtocolError
@@ -231,7 +231,7 @@ class BrokerFaults:
                 is_needed = True
             elif rule.followers is None:
                 is_near = rule.api_keys is None or context.api_key in rule.api_keys
-                self._note(state.near_misses if is_near else state.others, context)
+                self._note(rule, state.near_misses if is_near else state.others, context)
         return is_needed or self.is_held(context.api_key)
 
     def _may_match_follower(self, context: RequestContext, follower_id: int) -> bool:
@@ -241,13 +241,13 @@ class BrokerFaults:
             if rule.matches_header(*header, follower_id):
                 is_needed = True
             elif rule.followers is not None:
-                self._note(state.near_misses, context)
+                self._note(rule, state.near_misses, context)
         return is_needed
 
-    def _note(self, misses: dict[str, None], context: RequestContext, items: Sequence[Item] = ()) -> None:
+    def _note(self, rule: Rule, misses: dict[str, None], context: RequestContext, items: Sequence[Item] = ()) -> None:
         if len(misses) < _MISSES_MAX:
             header = context.api_key, context.api_version, context.client_id, self.broker.node_id
-            misses[request_text(*header, items)] = None
+            misses[missed_text(rule, request_text(*header, items), context.connection_id)] = None
 
     def misses(self, rule: Rule) -> tuple[list[str], list[str]]:
         """Describe the requests that a rule did not match.
@@ -288,7 +288,7 @@ class BrokerFaults:
         match = self._rules.match(context.connection_id, request, self.broker.node_id, follower_id)
         for rule in match.missed:
             if not rule.applied and len(misses := self._states[rule].near_misses) < _MISSES_MAX:
-                self._note(misses, context, match.items)
+                self._note(rule, misses, context, match.items)
         if connection is not None and (header := connection.known_headers.get(apis.PRODUCE)):
             # A fault also affects the later requests on its connection, such as the batches behind a refused one.
             if match.candidates or self._rules.awaits_retries or apis.PRODUCE in self._checks:

@@ -119,19 +119,22 @@ class Listener:
 
     # -- connections --
 
-    def _connection(self) -> Connection:
-        """Create the asyncio protocol object for an accepted connection."""
+    def _connection(self, earlier_id: int = 0) -> Connection:
+        """Create the asyncio protocol object for an accepted connection, or for an adopted one with its id."""
         self.accepted_count += 1
-        connection_id = next(self.ids)
+        connection_id = earlier_id or next(self.ids)
         connection = self._connections[connection_id] = self.new_connection(self, connection_id)
         self._quotas.accepted(self.name)
         return connection
 
-    def adopt(self, transport: asyncio.Transport) -> Connection:
-        """Take over an open connection that an earlier node in this process released with `Connection.detach`."""
+    def adopt(self, transport: asyncio.Transport, connection_id: int) -> Connection:
+        """Take over an open connection that an earlier node in this process released with `Connection.detach`.
+
+        It keeps its id, so `ids` must continue those of that node.
+        """
         if self._listening is not None:
             self._listening.adopt(transport)
-        connection = self._connection()
+        connection = self._connection(connection_id)
         transport.set_protocol(connection)
         connection.connection_made(transport)
         if connection.is_open:

@@ -209,7 +209,7 @@ class BrokerRecorder(RequestRecorder):
         self._topics = broker.metadata.image.topics.by_id
 
     def new_connection(self, hooks: ConnectionHooks, connection_id: int) -> Connection:
-        self.last_connection = connection_id
+        self.last_connection = max(self.last_connection, connection_id)  # an adopted connection has an older id
         return LoggedConnection(hooks, connection_id, self)
 
     def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
