@@ -6,6 +6,7 @@ given. A run in which every test was skipped fails.
 """
 
 import ctypes
+import faulthandler
 import os
 import sys
 from pathlib import Path
@@ -18,6 +19,7 @@ _CAPABILITY_VERSION_3 = 0x20080522
 _FD_SETSIZE = 1024
 _NOT_APPLICABLE = "not applicable: "
 """CI only accepts a skip whose reason begins with this. Any other skip may hide a missing package."""
+_uncaptured_stderr = pytest.StashKey[int]()
 
 
 def pytest_addoption(parser):
@@ -31,6 +33,7 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config: pytest.Config):
+    config.stash[_uncaptured_stderr] = os.dup(2)
     if sys.platform == "linux" and os.geteuid() == 0 and not config.getoption("--as-root"):
         _obey_file_modes()
     if config.getoption("--many-descriptors") and sys.platform != "win32":
@@ -70,6 +73,20 @@ def _occupy_low_descriptors():
         )
     while os.open(os.devnull, os.O_RDONLY) < _FD_SETSIZE:
         pass
+
+
+@pytest.hookimpl(optionalhook=True, tryfirst=True)  # pytest-timeout's own hook runs next
+def pytest_timeout_set_timer(item: pytest.Item, settings):
+    """End the process after twice the test's timeout, because pytest-timeout cannot interrupt a client's C code."""
+    from pytest_timeout import is_debugging
+
+    if not is_debugging():
+        faulthandler.dump_traceback_later(2 * settings.timeout, exit=True, file=item.config.stash[_uncaptured_stderr])
+
+
+@pytest.hookimpl(optionalhook=True, tryfirst=True)
+def pytest_timeout_cancel_timer():
+    faulthandler.cancel_dump_traceback_later()
 
 
 @pytest.hookimpl(tryfirst=True)  # before pytest applies the mark xfail

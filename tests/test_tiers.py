@@ -314,3 +314,11 @@ def test_the_files_of_a_failed_test_are_kept(project):
     write(project, it="def test_it(tmp_path): (tmp_path / 'broker.log').touch(); assert False")
     assert run(project, "tests").returncode == 1
     assert list((project / "temporary").rglob("broker.log"))
+
+
+def test_a_process_that_cannot_be_started_leaves_no_folder(tmp_path, monkeypatch):
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "missing"))
+    with pytest.raises(FileNotFoundError):
+        Processes([]).run(("tests/test_it.py",))
+    assert list(tmp_path.iterdir()) == []
