@@ -6,12 +6,14 @@ import re
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
 
 from compat.harness.waiting import wait_until
 from tests import times
+from tests.parallel import Processes
 from tests.sampling import each_value_once
 from tests.tiers import files_in, shares_of
 
@@ -268,6 +270,16 @@ def test_a_process_that_ends_early_with_status_0_fails_the_run(project, ending):
     done = run(project, "tests")
     assert done.returncode == 1
     assert "before it had run all its tests" in done.stdout
+
+
+@pytest.mark.posix("it blocks a signal")
+def test_a_test_that_its_timeout_cannot_interrupt_fails_the_run(project, monkeypatch):
+    monkeypatch.setenv("PYTEST_PLUGINS", "pytest_timeout")
+    hang = "signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGALRM]); time.sleep(30); os._exit(0)"
+    write(project, it=f"import signal\n@pytest.mark.timeout(0.2, func_only=True)\ndef test_stuck(): {hang}")
+    done = run(project, "tests")
+    assert "in test_stuck" in done.stdout
+    assert "tests/test_it.py exited with status 1" in done.stdout
 
 
 def test_the_other_name_of_a_test_file_is_found(project):

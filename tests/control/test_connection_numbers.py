@@ -3,6 +3,7 @@
 import os
 import signal
 import socket
+from contextlib import ExitStack
 
 import pytest
 
@@ -53,6 +54,23 @@ def test_the_connections_of_two_listeners_have_different_numbers():
             with WireClient(f"127.0.0.1:{port}") as client:
                 ask(client)
         assert len({each["connection"] for each in cluster.requests("ApiVersions")}) == 6
+
+
+def listening_ports(context):
+    return [listener._listening.port for listener in context.broker.listeners.all]
+
+
+def ids_by_listener(context):
+    return [{each.id for each in listener.connections} for listener in context.broker.listeners.all]
+
+
+def test_the_connections_of_a_controller_have_other_ids_than_those_of_clients():
+    """When a connection closes, the node drops the fault state of its id."""
+    with Cluster() as cluster, ExitStack() as connections:
+        for port in cluster._host.run_in_node(listening_ports) * 10:
+            ask(connections.enter_context(WireClient(f"127.0.0.1:{port}")))
+        of_controller, of_broker = cluster._host.run_in_node(ids_by_listener)
+    assert len(of_controller | of_broker) == len(of_controller) + len(of_broker) >= 20
 
 
 @pytest.mark.posix("it sends SIGKILL")
