@@ -20,6 +20,7 @@ _FD_SETSIZE = 1024
 _NOT_APPLICABLE = "not applicable: "
 """CI only accepts a skip whose reason begins with this. Any other skip may hide a missing package."""
 _uncaptured_stderr = pytest.StashKey[int]()
+_timeout_settings = pytest.StashKey()
 
 
 def pytest_addoption(parser):
@@ -77,11 +78,26 @@ def _occupy_low_descriptors():
 
 @pytest.hookimpl(optionalhook=True, tryfirst=True)  # pytest-timeout's own hook runs next
 def pytest_timeout_set_timer(item: pytest.Item, settings):
-    """End the process after twice the test's timeout, because pytest-timeout cannot interrupt a client's C code."""
+    item.stash[_timeout_settings] = settings
+    _exit_if_stuck(item)
+
+
+@pytest.hookimpl(trylast=True)  # after a failure, the other plugins cancel all timers, but the teardown follows
+def pytest_exception_interact(node: pytest.Item | pytest.Collector):
+    if _timeout_settings in node.stash and not node.stash[_timeout_settings].func_only:
+        _exit_if_stuck(node)
+
+
+def _exit_if_stuck(item: pytest.Item):
+    """End the process after twice the test's timeout, because pytest-timeout cannot interrupt a client's C code.
+
+    A forked child must end with `os._exit`, or it waits for the timer's thread, which it does not have.
+    """
     from pytest_timeout import is_debugging
 
     if not is_debugging():
-        faulthandler.dump_traceback_later(2 * settings.timeout, exit=True, file=item.config.stash[_uncaptured_stderr])
+        limit_s = 2 * item.stash[_timeout_settings].timeout
+        faulthandler.dump_traceback_later(limit_s, exit=True, file=item.config.stash[_uncaptured_stderr])
 
 
 @pytest.hookimpl(optionalhook=True, tryfirst=True)

@@ -282,6 +282,13 @@ def test_a_test_that_its_timeout_cannot_interrupt_fails_the_run(project, monkeyp
     assert "tests/test_it.py exited with status 1" in done.stdout
 
 
+def test_a_teardown_that_hangs_after_a_failure_fails_the_run(project, monkeypatch):
+    monkeypatch.setenv("PYTEST_PLUGINS", "pytest_timeout")
+    fixture = "@pytest.fixture\ndef client():\n    yield\n    time.sleep(30)\n    os._exit(0)"
+    write(project, it=f"{fixture}\n@pytest.mark.timeout(2)\ndef test_wrong(client): assert 0")
+    assert "in client" in run(project, "tests").stdout
+
+
 def test_the_other_name_of_a_test_file_is_found(project):
     (project / "tests/suffix_test.py").write_text("def test_suffix(): pass")
     assert passed(project, "tests", "--tier", "quick") == ["suffix"]
