@@ -84,7 +84,8 @@ def _format(args: argparse.Namespace) -> int:
 
 def load_config(args: argparse.Namespace) -> BrokerConfig:
     """Return the config that `klamm start` would use with these arguments. Raises one of START_ERRORS."""
-    return plan_cluster(spec_of(args, ClusterSpec()), os.environ).nodes[0].config()
+    without_listening = ClusterSpec(allow=["public-passwords"])
+    return plan_cluster(spec_of(args, without_listening), os.environ).nodes[0].config()
 
 
 def format_node(args: argparse.Namespace) -> tuple[BrokerConfig, Formatted]:

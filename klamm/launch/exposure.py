@@ -1,13 +1,17 @@
-"""Judges whether `--secure` would let other machines log in with a password that the manual publishes."""
+"""Judges whether other machines could log in with a password that the manual publishes."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping
 
 from klamm.findings import Finding, Kind
 from klamm.presets.passwords import PUBLISHED, VARIABLE
 from klamm.presets.preset import PLAIN, relies_on_passwords
+from klamm.server.config.broker_config import BrokerConfig
+from klamm.server.config.listener_settings import CLIENT_AUTH
 from klamm.server.config.listeners import LISTENERS
+from klamm.server.config.sources.bitnami import DEFAULT_PASSWORD
 from klamm.server.config.sources.environment import is_in_container
 from klamm.system.addresses import address_parts, is_loopback
 
@@ -34,3 +38,22 @@ def judge_passwords(
             f"--secure has passwords that the manual publishes, so anyone who can reach {exposed[0]} could log in. "
             f"Choose your own, as in {VARIABLE}=admin=PASSWORD",
         )
+
+
+def judge_bitnami_password(config: BrokerConfig) -> Iterator[Finding]:
+    """Judge the listeners of a node that the variables of Bitnami's image configure outside a container."""
+    in_scram = {mechanism for (mechanism, _), password in config.scram_users.items() if password == DEFAULT_PASSWORD}
+    for endpoint in (*config.listeners.broker, *config.listeners.controller):
+        listener, *logins = config.of_listener(endpoint.name).with_mechanisms()
+        if is_loopback(endpoint.host) or (listener.protocol == "SASL_SSL" and listener.get(CLIENT_AUTH) == "required"):
+            continue
+        modules = " ".join(login.texts.get(login.name("sasl.jaas.config"), "") for login in logins)
+        is_in_module = re.search(rf'user_\S+="{DEFAULT_PASSWORD}"', modules)
+        if is_in_module or any(login.mechanism in in_scram for login in logins):
+            yield Finding(
+                Kind.PUBLIC_PASSWORDS,
+                f"the listener {endpoint.name} accepts the default password of Bitnami's image, so anyone who can "
+                f"reach {endpoint.host or 'all interfaces'} could log in. Choose your own in KAFKA_CLIENT_PASSWORDS, "
+                "KAFKA_INTER_BROKER_PASSWORD and KAFKA_CONTROLLER_PASSWORD",
+            )
+            return

@@ -22,7 +22,14 @@ from klamm.metadata.storage_format import StorageError
 from klamm.runtime.entropy import SystemEntropy
 from klamm.server.config.authorizer_settings import SUPER_USERS
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.sources.environment import CREATE_TOPICS, cluster_id_from, settings_from, with_file_contents
+from klamm.server.config.sources.environment import (
+    CREATE_TOPICS,
+    cluster_id_from,
+    is_for_bitnami,
+    is_in_container,
+    settings_from,
+    with_file_contents,
+)
 from klamm.server.config.sources.profiles import DEFAULT_HOST, DEFAULT_PORT
 from klamm.server.config.values import ConfigError, Paths
 from klamm.system.addresses import Address
@@ -295,6 +302,7 @@ def _plan_single(spec: ClusterSpec, node: NodePlan, held: Ports | None) -> Clust
     elif preset is not None:
         node = node._replace(overrides={**preset.settings, **node.overrides}, has_scram_users=preset.has_scram_users)
     _check_control_port(spec, node)
+    _check_bitnami_password(spec, node)
     return ClusterPlan(spec, [node._replace(held_ports=() if held is None else held.held)], preset)
 
 
@@ -360,6 +368,7 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Seq
         # Loading the config here reports an invalid setting once, before any node starts.
         new_nodes[node.node_id] = NewNode(plan.properties or (), plan.config())
         _check_control_port(spec, plan)
+        _check_bitnami_password(spec, plan)
         if directory is not None:
             plan = plan._replace(config_file=directory.settings_file(node.node_id), properties=None)
         plans.append(plan)
@@ -508,6 +517,13 @@ def _check_control_port(spec: ClusterSpec, node: NodePlan) -> None:
         from klamm.launch.service_ports import check_control_port
 
         check_control_port(control, node.config(), node.services)
+
+
+def _check_bitnami_password(spec: ClusterSpec, node: NodePlan) -> None:
+    if is_for_bitnami(node.environ) and not is_in_container(node.environ):
+        from klamm.launch.exposure import judge_bitnami_password
+
+        spec.allowed.enforce(judge_bitnami_password(node.config()))
 
 
 def _with_passwords(environ: Mapping[str, str], spec: ClusterSpec) -> dict[str, str]:

@@ -11,15 +11,17 @@ import pytest
 from klamm.cli.client_access import access_from
 from klamm.client.sasl_login import SaslLogin
 from klamm.client.wire_client import WireClient
+from klamm.findings import Refusal
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     AlterUserScramCredentialsResponse,
 )
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
+from klamm.launch.plan import plan_cluster
 from klamm.launch.spec import ClusterSpec
 from klamm.presets.certificates import certificates
-from tests.cli.commands import started
+from tests.cli.commands import run, started
 from tests.served_node import started_node
 
 USERS = {
@@ -47,6 +49,61 @@ def test_users(tmp_path: Path) -> None:
         process.terminate()
         assert "-word" not in process.stderr.read()
     assert not [path for path in tmp_path.rglob("*") if path.is_file() and b"-word" in path.read_bytes()]
+
+
+EXPOSED = {"KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://0.0.0.0:0"}
+ADVERTISED = {"KAFKA_CFG_ADVERTISED_LISTENERS": "SASL_PLAINTEXT://127.0.0.1:9092"}
+WITH_CONTROLLER = USERS | {
+    "KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
+    "KAFKA_CFG_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
+    "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": "SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+    "KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL": "PLAIN",
+}
+
+
+@pytest.mark.parametrize(
+    "environ",
+    [
+        EXPOSED | ADVERTISED | {"KAFKA_CFG_SASL_ENABLED_MECHANISMS": "PLAIN"},
+        EXPOSED | ADVERTISED | {"KAFKA_CFG_SASL_ENABLED_MECHANISMS": "SCRAM-SHA-256"},
+        WITH_CONTROLLER | {"KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://127.0.0.1:0,CONTROLLER://:0"},
+    ],
+)
+def test_the_default_password_is_refused_off_loopback(tmp_path, environ):
+    done = run("start", "--data-dir", str(tmp_path / "data"), **environ)
+    assert done.returncode == 1
+    assert "accepts the default password of Bitnami's image" in done.stderr
+    assert "--allow public-passwords" in done.stderr
+    assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ("environ", "allow"),
+    [
+        ({"KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://127.0.0.1:0"}, []),
+        ({"KAFKA_CFG_LISTENERS": "PLAINTEXT://:0"}, []),
+        (USERS | EXPOSED | ADVERTISED, []),
+        (WITH_CONTROLLER | {"KAFKA_CFG_LISTENERS": "SASL_PLAINTEXT://:0,CONTROLLER://127.0.0.1:0"}, []),
+        (EXPOSED | ADVERTISED | {"KLAMM_IN_CONTAINER": "1"}, []),
+        (EXPOSED | ADVERTISED, ["public-passwords"]),
+    ],
+)
+def test_other_nodes_are_planned(environ, allow):
+    assert len(plan_cluster(ClusterSpec(memory=True, allow=allow), environ).nodes) == 1
+
+
+def test_the_default_password_is_refused_for_a_cluster(tmp_path):
+    environ = {
+        "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL": "PLAIN",
+    }
+    with pytest.raises(Refusal, match="default password of Bitnami's image"):
+        plan_cluster(ClusterSpec(brokers=2, host="0.0.0.0", port=0, data_dir=str(tmp_path)), environ)
+
+
+def test_formatting_does_not_judge_the_listeners(tmp_path):
+    done = run("format", "--data-dir", str(tmp_path), **EXPOSED, **ADVERTISED)
+    assert (done.returncode, (tmp_path / "meta.properties").exists()) == (0, True)
 
 
 async def test_users_in_memory() -> None:

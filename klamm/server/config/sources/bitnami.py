@@ -21,9 +21,9 @@ from klamm.server.config.values import ConfigError
 CONFIG_DIR: Final = "/opt/bitnami/kafka/config"
 MOUNTED_DIR: Final = "/bitnami/kafka/config"
 """The directory in which users mount files. Bitnami's image copies the files to `CONFIG_DIR`."""
+DEFAULT_PASSWORD: Final = "bitnami"
 
 _DEFAULT: Final = "default of Bitnami's image"
-_DEFAULT_PASSWORD: Final = "bitnami"
 _USERS, _PASSWORDS = "KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS"
 _TYPE, _TRUST_STORE = "KAFKA_TLS_TYPE", "KAFKA_TLS_TRUSTSTORE_FILE"
 _STORE_PASSWORD, _CLIENT_AUTH = "KAFKA_CERTIFICATE_PASSWORD", "KAFKA_TLS_CLIENT_AUTH"
@@ -245,7 +245,7 @@ def _password(image: ImageSettings, variable: str) -> str:
     warning = f"{variable} is not set: the published password of Bitnami's image is used"
     if not _value(image, variable) and warning not in image.warnings:
         image.warnings.append(warning)
-    return _value(image, variable) or _DEFAULT_PASSWORD
+    return _value(image, variable) or DEFAULT_PASSWORD
 
 
 # -- clients --
