@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator, Mapping
 
 from klamm.findings import Finding, Kind
 from klamm.presets.passwords import PUBLISHED, VARIABLE
 from klamm.presets.preset import PLAIN, relies_on_passwords
 from klamm.server.config.broker_config import BrokerConfig
-from klamm.server.config.listener_settings import CLIENT_AUTH
+from klamm.server.config.listener_settings import CLIENT_AUTH, ListenerSettings
 from klamm.server.config.listeners import LISTENERS
 from klamm.server.config.sources.bitnami import DEFAULT_PASSWORD
 from klamm.server.config.sources.environment import is_in_container
@@ -42,18 +41,25 @@ def judge_passwords(
 
 def judge_bitnami_password(config: BrokerConfig) -> Iterator[Finding]:
     """Judge the listeners of a node that the variables of Bitnami's image configure outside a container."""
-    in_scram = {mechanism for (mechanism, _), password in config.scram_users.items() if password == DEFAULT_PASSWORD}
     for endpoint in (*config.listeners.broker, *config.listeners.controller):
         listener, *logins = config.of_listener(endpoint.name).with_mechanisms()
         if is_loopback(endpoint.host) or (listener.protocol == "SASL_SSL" and listener.get(CLIENT_AUTH) == "required"):
             continue
-        modules = " ".join(login.texts.get(login.name("sasl.jaas.config"), "") for login in logins)
-        is_in_module = re.search(rf'user_\S+="{DEFAULT_PASSWORD}"', modules)
-        if is_in_module or any(login.mechanism in in_scram for login in logins):
+        if any(DEFAULT_PASSWORD in _passwords_of(config, login) for login in logins):
+            sources = " and ".join(sorted(config.with_default_password)) or "its JAAS configuration"
             yield Finding(
                 Kind.PUBLIC_PASSWORDS,
                 f"the listener {endpoint.name} accepts the default password of Bitnami's image, so anyone who can "
-                f"reach {endpoint.host or 'all interfaces'} could log in. Choose your own in KAFKA_CLIENT_PASSWORDS, "
-                "KAFKA_INTER_BROKER_PASSWORD and KAFKA_CONTROLLER_PASSWORD",
+                f"reach {endpoint.host or 'all interfaces'} could log in. Choose your own in {sources}",
             )
             return
+
+
+def _passwords_of(config: BrokerConfig, login: ListenerSettings) -> list[str]:
+    """Return the configured passwords that a listener accepts with one mechanism. Raises ConfigError."""
+    from klamm.server.security.sasl.jaas import login_modules, options_of
+
+    if login.mechanism != "PLAIN":
+        return [password for (mechanism, _), password in config.scram_users.items() if mechanism == login.mechanism]
+    options = options_of(login_modules(login, config.java_properties), "PlainLoginModule")
+    return [password for name, password in options.items() if name.startswith("user_")]

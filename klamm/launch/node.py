@@ -19,6 +19,7 @@ from klamm.log.disk.disk import Disk, RealDisk
 from klamm.metadata.features import KRAFT_VERSION
 from klamm.runtime.clock import Clock, SystemClock
 from klamm.runtime.tasks import spawn
+from klamm.server.config.sources.environment import is_bitnami_outside_container
 from klamm.system.addresses import split_address
 from klamm.system.collector import many_imports
 from klamm.tuples import NamedTuple
@@ -219,6 +220,10 @@ class NodeInProcess:
                 await set_passwords(node.broker, passwords)
             else:
                 await create_users(node.broker, None if plan.in_memory else plan.cluster_dir or node.config.log_dirs[0])
+        elif node.config.scram_users and node.config.is_broker and is_bitnami_outside_container(plan.environ):
+            from klamm.presets.users import replace_bitnami_password
+
+            await replace_bitnami_password(node.broker)
         if plan.replaces_voter:
             # The cluster is only ready once it could survive losing another disk.
             log.warning("node %d has lost its data: it replaces its former voter in the quorum", node.node_id)

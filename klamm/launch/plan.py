@@ -25,8 +25,7 @@ from klamm.server.config.broker_config import BrokerConfig
 from klamm.server.config.sources.environment import (
     CREATE_TOPICS,
     cluster_id_from,
-    is_for_bitnami,
-    is_in_container,
+    is_bitnami_outside_container,
     settings_from,
     with_file_contents,
 )
@@ -520,7 +519,7 @@ def _check_control_port(spec: ClusterSpec, node: NodePlan) -> None:
 
 
 def _check_bitnami_password(spec: ClusterSpec, node: NodePlan) -> None:
-    if is_for_bitnami(node.environ) and not is_in_container(node.environ):
+    if is_bitnami_outside_container(node.environ):
         from klamm.launch.exposure import judge_bitnami_password
 
         spec.allowed.enforce(judge_bitnami_password(node.config()))

@@ -1,4 +1,7 @@
-"""Creates the test users of a `--secure` broker: their SCRAM credentials, or a token issuer for them."""
+"""Creates the test users of a `--secure` broker: their SCRAM credentials, or a token issuer for them.
+
+It also replaces stored passwords that the manual publishes.
+"""
 
 from __future__ import annotations
 
@@ -39,20 +42,38 @@ async def start_issuer(folder: Path, host: str = DEFAULT_HOST, passwords: Mappin
     return issuer
 
 
-async def set_passwords(broker: Broker, passwords: Mapping[str, str]) -> None:
+async def set_passwords(
+    broker: Broker, passwords: Mapping[str, str], published: Mapping[str, str] = PUBLISHED, mechanism: int = _MECHANISM
+) -> None:
     """Store the given passwords, and delete other users who have a published one. Raises KafkaError."""
     stored = broker.metadata.image.scram_credentials
-    changed = {
-        name: word for name, word in passwords.items() if not _has_password(stored.get((_MECHANISM, name)), word)
-    }
-    request = scram_credentials(broker.entropy, changed)
+    changed = {name: word for name, word in passwords.items() if not _has_password(stored.get((mechanism, name)), word)}
+    request = scram_credentials(broker.entropy, changed, mechanism=mechanism)
     request.deletions = [
-        AlterUserScramCredentialsRequest.ScramCredentialDeletion(name=name, mechanism=_MECHANISM)
-        for name, word in PUBLISHED.items()
-        if name not in passwords and _has_password(stored.get((_MECHANISM, name)), word)
+        AlterUserScramCredentialsRequest.ScramCredentialDeletion(name=name, mechanism=mechanism)
+        for name, word in published.items()
+        if name not in passwords and _has_password(stored.get((mechanism, name)), word)
     ]
     if request.upsertions or request.deletions:
         await broker.controller.send(request).future()
+
+
+async def replace_bitnami_password(broker: Broker) -> None:
+    """Replace the stored default password of Bitnami's image if its variables now have others. Raises KafkaError."""
+    from klamm.server.config.sources.bitnami import DEFAULT_PASSWORD, DEFAULT_USERS
+
+    stored, configured = broker.metadata.image.scram_credentials, broker.config.scram_users
+    for name in sorted({name for name, _ in configured}):
+        mechanism = MECHANISMS[name]
+        given = {user: password for (each, user), password in configured.items() if each == name}
+        published = {
+            user: DEFAULT_PASSWORD
+            for user in DEFAULT_USERS.union(given)
+            if given.get(user) != DEFAULT_PASSWORD and _has_password(stored.get((mechanism, user)), DEFAULT_PASSWORD)
+        }
+        if published:  # a password that someone has changed since then stays
+            passwords = {user: given[user] for user in given if user in published or (mechanism, user) not in stored}
+            await set_passwords(broker, passwords, published, mechanism)
 
 
 async def create_users(broker: Broker, directory: str | None) -> None:
@@ -77,13 +98,13 @@ async def create_users(broker: Broker, directory: str | None) -> None:
 def _has_password(user: UserScramCredentialRecord | None, password: str) -> bool:
     if user is None or user.iterations != ITERATIONS_MIN:
         return False
-    salted = salted_password(_MECHANISM, password, bytes(user.salt), user.iterations)
-    stored_key, _ = keys_of(_MECHANISM, salted)
+    salted = salted_password(user.mechanism, password, bytes(user.salt), user.iterations)
+    stored_key, _ = keys_of(user.mechanism, salted)
     return stored_key == bytes(user.stored_key)
 
 
 def scram_credentials(
-    entropy: Entropy, passwords: Mapping[str, str], existing: Collection[str] = ()
+    entropy: Entropy, passwords: Mapping[str, str], existing: Collection[str] = (), mechanism: int = _MECHANISM
 ) -> AlterUserScramCredentialsRequest:
     """Build the request that creates or updates users.
 
@@ -96,6 +117,6 @@ def scram_credentials(
             log.info("user %s exists already, and keeps the stored password", name)
             continue
         salt = entropy.uuid()
-        salted = salted_password(_MECHANISM, password, salt, ITERATIONS_MIN)
-        rows.append(row(name=name, mechanism=_MECHANISM, iterations=ITERATIONS_MIN, salt=salt, salted_password=salted))
+        salted = salted_password(mechanism, password, salt, ITERATIONS_MIN)
+        rows.append(row(name=name, mechanism=mechanism, iterations=ITERATIONS_MIN, salt=salt, salted_password=salted))
     return AlterUserScramCredentialsRequest(deletions=[], upsertions=rows)

@@ -101,6 +101,38 @@ def test_the_default_password_is_refused_for_a_cluster(tmp_path):
         plan_cluster(ClusterSpec(brokers=2, host="0.0.0.0", port=0, data_dir=str(tmp_path)), environ)
 
 
+@pytest.mark.parametrize(
+    ("variables", "source"),
+    [
+        ({"KAFKA_CLIENT_PASSWORDS": "own", "KAFKA_BROKER_PASSWORD": "bitnami"}, "KAFKA_BROKER_PASSWORD"),
+        ({"KAFKA_MOUNTED_CONF_DIR": ".", "KAFKA_CFG_SASL_ENABLED_MECHANISMS": "PLAIN"}, "its JAAS configuration"),
+    ],
+)
+def test_the_refusal_names_the_source_of_the_password(tmp_path, monkeypatch, variables, source):
+    monkeypatch.chdir(tmp_path)
+    module = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_user="bitnami";'
+    Path("kafka_jaas.conf").write_text(f"KafkaServer {{ {module} }};")
+    with pytest.raises(Refusal, match=rf"Choose your own in {source}\."):
+        plan_cluster(ClusterSpec(memory=True), EXPOSED | ADVERTISED | variables)
+
+
+def test_kafka_server_start_passes_allow_on(tmp_path):
+    (tmp_path / "server.properties").touch()
+    done = run("kafka-server-start", str(tmp_path / "server.properties"), "--allow", "mistyped")
+    assert "'mistyped' is not a kind of finding" in done.stderr
+
+
+@pytest.mark.parametrize("user", ["user", "ann"])
+def test_an_own_password_replaces_the_stored_default(tmp_path, user):
+    listener = {"KAFKA_CFG_LISTENERS": USERS["KAFKA_CFG_LISTENERS"]}
+    with started(tmp_path, **listener) as (_, ready):
+        assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-256", "user", "bitnami")
+    with started(tmp_path, **listener, KAFKA_CLIENT_USERS=user, KAFKA_CLIENT_PASSWORDS="own") as (_, ready):
+        for mechanism in ("SCRAM-SHA-256", "SCRAM-SHA-512"):
+            assert is_served(ready["bootstrap_servers"], mechanism, user, "own")
+            assert not is_served(ready["bootstrap_servers"], mechanism, "user", "bitnami")
+
+
 def test_formatting_does_not_judge_the_listeners(tmp_path):
     done = run("format", "--data-dir", str(tmp_path), **EXPOSED, **ADVERTISED)
     assert (done.returncode, (tmp_path / "meta.properties").exists()) == (0, True)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from klamm.cli.ready_file import announce
 
-_USAGE = "USAGE: {} server.properties [--override property=value]*"
+_USAGE = "USAGE: {} server.properties [--override property=value]* [--allow KIND]*"
 
 
 def run(name: str, arguments: Sequence[str]) -> int:
@@ -24,12 +24,13 @@ def run(name: str, arguments: Sequence[str]) -> int:
         print(_USAGE.format(name), file=sys.stderr)
         return 1
     settings, *rest = arguments
-    if any(word != "--override" for word in rest[::2]) or len(rest) % 2:
+    if any(word not in ("--override", "--allow") for word in rest[::2]) or len(rest) % 2:
         print(_USAGE.format(name), file=sys.stderr)
         return 1
+    overrides = [value for option, value in zip(rest[::2], rest[1::2], strict=True) if option == "--override"]
     try:
         if os.path.isfile(settings):  # a pipe can be read only once
-            check_protection(settings, os.environ, os.environ, parse_overrides(rest[1::2]), is_named=True)
+            check_protection(settings, os.environ, os.environ, parse_overrides(overrides), is_named=True)
     except (ValueError, OSError) as error:
         print(f"klamm: {error_text(error)}", file=sys.stderr)
         return 1

@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import cached_property
 from types import MappingProxyType
-from typing import Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from klamm.server.config import broker_rules
 from klamm.server.config.definitions import BROKER, definitions, unknown
@@ -38,6 +38,9 @@ from klamm.server.config.values import ConfigError, Paths, parse, split_list
 from klamm.system.addresses import Address, parse_address, parse_voters
 from klamm.system.paths import absolute
 from klamm.system.properties import Property
+
+if TYPE_CHECKING:
+    from klamm.server.config.sources.image_variables import ImageSettings
 
 # BrokerConfig has methods named `int` and `bool`, which shadow the built-in types in the class's annotations.
 Integer = int
@@ -74,6 +77,8 @@ class BrokerConfig:
 
         They come from the environment variables of Bitnami's Kafka image.
         """
+        self.with_default_password: set[str] = set()
+        """The variables that have supplied that image's default password."""
         self.has_added_listener = False
         """Whether klamm added a controller listener to `listeners`. It does so for a single node that has none."""
         self.java_properties = java_properties
@@ -126,7 +131,7 @@ class BrokerConfig:
             loading.add(variable.name, variable.value, Origin(ENVIRONMENT, variable.variable))
         for name, text in overrides.items():
             loading.add(name, text, Origin(OVERRIDE, overrides_name))
-        scram_users = loading.add_image_variables(environ)
+        image = loading.add_image_variables(environ)
         refuse_unsupported(loading.settings)
         loading.complete(host, port, is_in_container=environment.is_in_container(environ))
         if exists is not None:
@@ -137,7 +142,9 @@ class BrokerConfig:
         if (warning := not_applied(java_properties)) is not None:
             loading.warnings.append(warning)
         config = cls(loading.settings, loading.warnings, environment.cluster_id_from(environ), java_properties)
-        config.scram_users, config.has_added_listener = scram_users, loading.has_added_listener
+        config.has_added_listener = loading.has_added_listener
+        if image is not None:
+            config.scram_users, config.with_default_password = image.scram_users, image.with_default_password
         return config
 
     def of_listener(self, name: str) -> ListenerSettings:
@@ -334,13 +341,13 @@ class _ConfigLoader:
         else:
             self.settings[name] = Setting(name, text, _parse(key, name, text, origin), origin)
 
-    def add_image_variables(self, environ: Mapping[str, str]) -> Mapping[tuple[str, str], str]:
+    def add_image_variables(self, environ: Mapping[str, str]) -> ImageSettings | None:
         """Add the key stores and login modules that the variables of Kafka's container images describe.
 
-        Return the SCRAM passwords that the variables define, by (mechanism, user).
+        Return what the variables define, or None if there are none.
         """
         if not environment.has_image_variables(environ):
-            return {}
+            return None
         from klamm.server.config.sources.bitnami import image_settings
 
         image = image_settings(environ, self._texts())
@@ -348,7 +355,7 @@ class _ConfigLoader:
             if name not in self.settings or self.settings[name].origin.layer != OVERRIDE:
                 self.add(name, text, Origin(ENVIRONMENT, variable))
         self.warnings += image.warnings
-        return image.scram_users
+        return image
 
     def add_file(self, properties: Iterable[Property], file_name: str) -> None:
         secret = ""

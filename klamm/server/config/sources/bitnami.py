@@ -24,6 +24,7 @@ MOUNTED_DIR: Final = "/bitnami/kafka/config"
 DEFAULT_PASSWORD: Final = "bitnami"
 
 _DEFAULT: Final = "default of Bitnami's image"
+_ITEM: Final = r"[^,;\s]+"
 _USERS, _PASSWORDS = "KAFKA_CLIENT_USERS", "KAFKA_CLIENT_PASSWORDS"
 _TYPE, _TRUST_STORE = "KAFKA_TLS_TYPE", "KAFKA_TLS_TRUSTSTORE_FILE"
 _STORE_PASSWORD, _CLIENT_AUTH = "KAFKA_CERTIFICATE_PASSWORD", "KAFKA_TLS_CLIENT_AUTH"
@@ -39,6 +40,7 @@ _NODE_LOGINS: Final = {
     "INTER_BROKER": ("user", "sasl.mechanism.inter.broker.protocol"),
     "CONTROLLER": ("controller_user", "sasl.mechanism.controller.protocol"),
 }
+DEFAULT_USERS: Final = frozenset(user for user, _ in _NODE_LOGINS.values())
 _KEY_STORE: Final = ("ssl.keystore.location", "ssl.keystore.key")
 _TRUSTED: Final = ("ssl.truststore.location", "ssl.truststore.certificates")
 
@@ -225,8 +227,8 @@ def _add_listener(image: ImageSettings, listener: str, kind: str | None, has_use
 
 def _client_users(image: ImageSettings) -> dict[str, str]:
     """Return the clients' passwords by user name."""
-    users = re.findall(r"[^,;\s]+", _value(image, _USERS) or "user")
-    passwords = re.findall(r"[^,;\s]+", _password(image, _PASSWORDS))
+    users = re.findall(_ITEM, _value(image, _USERS) or "user")
+    passwords = re.findall(_ITEM, _password(image, _PASSWORDS))
     if len(users) != len(passwords) or not users:
         expected = f"a password for each of the {len(users)} users in {_USERS}, not {len(passwords)}"
         raise ConfigError(_PASSWORDS, None, f"{expected}; commas, semicolons and spaces separate them")
@@ -245,7 +247,10 @@ def _password(image: ImageSettings, variable: str) -> str:
     warning = f"{variable} is not set: the published password of Bitnami's image is used"
     if not _value(image, variable) and warning not in image.warnings:
         image.warnings.append(warning)
-    return _value(image, variable) or DEFAULT_PASSWORD
+    password, old_name = _value(image, variable) or DEFAULT_PASSWORD, _OLD_NAMES.get(variable, variable)
+    if DEFAULT_PASSWORD in re.findall(_ITEM, password):
+        image.with_default_password.add(old_name if image.variable(old_name) else variable)
+    return password
 
 
 # -- clients --

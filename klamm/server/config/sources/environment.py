@@ -177,6 +177,11 @@ def is_in_container(environ: Mapping[str, str]) -> bool:
     return environ.get(IN_CONTAINER) == "1" or CONTAINER_ROOT in environ
 
 
+def is_bitnami_outside_container(environ: Mapping[str, str]) -> bool:
+    """Return whether the defaults of Bitnami's image apply, but no published ports limit who can reach the node."""
+    return is_for_bitnami(environ) and not is_in_container(environ)
+
+
 def container_path(environ: Mapping[str, str], path: str) -> str:
     """Return where a container's file is on this machine. The path changes only under `klamm testcontainers`."""
     root = environ.get(CONTAINER_ROOT)

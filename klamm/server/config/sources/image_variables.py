@@ -33,6 +33,8 @@ class ImageSettings:
         self.warnings: list[str] = []
         self.scram_users: dict[tuple[str, str], str] = {}
         """The SCRAM passwords for a new cluster, by (mechanism, user)."""
+        self.with_default_password: set[str] = set()
+        """The variables that have supplied the default password of Bitnami's image."""
         mapped = split_protocol_map(self.texts.get(PROTOCOL_MAP, ""))
         self.opened = [
             entry.partition("://")[0].upper() for entry in self.entries(LISTENERS) + self.entries(ADVERTISED)
