@@ -220,10 +220,11 @@ class NodeInProcess:
                 await set_passwords(node.broker, passwords)
             else:
                 await create_users(node.broker, None if plan.in_memory else plan.cluster_dir or node.config.log_dirs[0])
-        elif node.config.scram_users and node.config.is_broker and is_bitnami_outside_container(plan.environ):
+        if node.config.scram_users and node.config.is_broker and is_bitnami_outside_container(plan.environ):
             from klamm.presets.users import replace_bitnami_password
 
-            await replace_bitnami_password(node.broker)
+            without_preset = plan._replace(has_scram_users=False).config() if plan.has_scram_users else node.config
+            await replace_bitnami_password(node.broker, without_preset.scram_users)
         if plan.replaces_voter:
             # The cluster is only ready once it could survive losing another disk.
             log.warning("node %d has lost its data: it replaces its former voter in the quorum", node.node_id)

@@ -58,22 +58,34 @@ async def set_passwords(
         await broker.controller.send(request).future()
 
 
-async def replace_bitnami_password(broker: Broker) -> None:
-    """Replace the stored default password of Bitnami's image if its variables now have others. Raises KafkaError."""
+async def replace_bitnami_password(broker: Broker, configured: Mapping[tuple[str, str], str]) -> None:
+    """Replace the stored default password of Bitnami's image with the user's own ones. Raises KafkaError.
+
+    `configured` has the passwords of the image's variables, by (mechanism, user). Other stored passwords stay.
+    """
     from klamm.server.config.sources.bitnami import DEFAULT_PASSWORD, DEFAULT_USERS
 
-    stored, configured = broker.metadata.image.scram_credentials, broker.config.scram_users
-    for name in sorted({name for name, _ in configured}):
+    stored = broker.metadata.image.scram_credentials
+    for name in sorted({name for (name, _), password in configured.items() if password != DEFAULT_PASSWORD}):
         mechanism = MECHANISMS[name]
         given = {user: password for (each, user), password in configured.items() if each == name}
-        published = {
+        outdated = {
             user: DEFAULT_PASSWORD
             for user in DEFAULT_USERS.union(given)
             if given.get(user) != DEFAULT_PASSWORD and _has_password(stored.get((mechanism, user)), DEFAULT_PASSWORD)
         }
-        if published:  # a password that someone has changed since then stays
-            passwords = {user: given[user] for user in given if user in published or (mechanism, user) not in stored}
-            await set_passwords(broker, passwords, published, mechanism)
+        if not outdated:
+            continue
+        # If the variables no longer name a default user, their new users take its place.
+        is_renamed = not outdated.keys() <= given.keys()
+        passwords = {
+            user: password
+            for user, password in given.items()
+            if user in outdated or (is_renamed and password != DEFAULT_PASSWORD and (mechanism, user) not in stored)
+        }
+        await set_passwords(broker, passwords, outdated, mechanism)
+        message = "%s: the default password of %s is removed, and %s got the password in the variables"
+        log.warning(message, name, ", ".join(sorted(outdated)), ", ".join(passwords) or "no user")
 
 
 async def create_users(broker: Broker, directory: str | None) -> None:

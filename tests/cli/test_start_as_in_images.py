@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -131,6 +132,29 @@ def test_an_own_password_replaces_the_stored_default(tmp_path, user):
         for mechanism in ("SCRAM-SHA-256", "SCRAM-SHA-512"):
             assert is_served(ready["bootstrap_servers"], mechanism, user, "own")
             assert not is_served(ready["bootstrap_servers"], mechanism, "user", "bitnami")
+
+
+def test_only_an_own_password_changes_the_stored_users(tmp_path):
+    listener = {"KAFKA_CFG_LISTENERS": USERS["KAFKA_CFG_LISTENERS"]}
+    for users, passwords, expected in [
+        ("user", "bitnami", {("user", "bitnami")}),
+        ("ann", "bitnami", {("user", "bitnami")}),
+        ("user,ann", "own,own", {("user", "own")}),  # ann is missing, as if someone had deleted her
+    ]:
+        with started(tmp_path, **listener, KAFKA_CLIENT_USERS=users, KAFKA_CLIENT_PASSWORDS=passwords) as (_, ready):
+            logins = product(("user", "ann"), ("bitnami", "own"))
+            address = ready["bootstrap_servers"]
+            assert {each for each in logins if is_served(address, "SCRAM-SHA-256", *each)} == expected
+
+
+def test_the_stored_default_is_replaced_under_secure_too(tmp_path):
+    for variables, password in [
+        ({"KAFKA_CLIENT_USERS": "user"}, "bitnami"),
+        ({"KAFKA_CFG_NUM_PARTITIONS": "2"}, "bitnami"),
+        ({"KAFKA_CLIENT_PASSWORDS": "own"}, "own"),
+    ]:
+        with started(tmp_path, "--secure", "scram", **variables) as (_, ready):
+            assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-512", "user", password)
 
 
 def test_formatting_does_not_judge_the_listeners(tmp_path):
