@@ -368,6 +368,8 @@ def _plan_several(spec: ClusterSpec, common: NodePlan, ports: Ports, placed: Seq
         new_nodes[node.node_id] = NewNode(plan.properties or (), plan.config())
         _check_control_port(spec, plan)
         _check_bitnami_password(spec, plan)
+        if len(controllers) > 1 and (directory is None or directory.is_new):
+            _check_first_election(new_nodes[node.node_id].config)
         if directory is not None:
             plan = plan._replace(config_file=directory.settings_file(node.node_id), properties=None)
         plans.append(plan)
@@ -516,6 +518,14 @@ def _check_control_port(spec: ClusterSpec, node: NodePlan) -> None:
         from klamm.launch.service_ports import check_control_port
 
         check_control_port(control, node.config(), node.services)
+
+
+def _check_first_election(config: BrokerConfig) -> None:
+    """Raise ConfigError if the controllers of a new cluster could not log in to each other."""
+    name, listener = "sasl.mechanism.controller.protocol", config.of_listener(config.listeners.controller_names[0])
+    if listener.protocol.startswith("SASL_") and config.string(name).startswith("SCRAM-"):
+        expected = "another mechanism, such as PLAIN: several controllers have no SCRAM users before they have a leader"
+        raise ConfigError(name, config.string(name), expected)
 
 
 def _check_bitnami_password(spec: ClusterSpec, node: NodePlan) -> None:

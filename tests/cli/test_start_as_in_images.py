@@ -157,6 +157,18 @@ def test_the_stored_default_is_replaced_under_secure_too(tmp_path):
             assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-512", "user", password)
 
 
+def test_scram_between_new_controllers_is_refused_but_one_controller_starts(tmp_path):
+    variables = {
+        "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+        "KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL": "PLAIN",
+        "KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL": "SCRAM-SHA-256",
+    }
+    with pytest.raises(ValueError, match="no SCRAM users before they have a leader"):
+        plan_cluster(ClusterSpec(brokers=2, port=0, memory=True), variables)
+    with started(tmp_path, "--brokers", "1", "--controllers", "1", **variables) as (_, ready):
+        assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-256", "user", "bitnami")
+
+
 def test_formatting_does_not_judge_the_listeners(tmp_path):
     done = run("format", "--data-dir", str(tmp_path), **EXPOSED, **ADVERTISED)
     assert (done.returncode, (tmp_path / "meta.properties").exists()) == (0, True)
