@@ -6,6 +6,7 @@ KLAMM_SIM_SEED=N selects other seeds. For more, run `python -m tests.sim.groups 
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import logging
 import os
@@ -112,6 +113,28 @@ def test_a_batch_whose_topic_is_deleted_during_its_verification_can_be_retried()
 
 def test_leader_epochs_do_not_go_back_when_a_restore_changes_the_id_of_a_topic() -> None:
     assert failing("resets", [100059]) == ""
+
+
+class SnapshotAfterAStall(resets.ResetWorld):
+    """The only controller stalls, and then fences all brokers, so that the transaction coordinator moves."""
+
+    async def _rounds(self):
+        await self._start()
+        await self._await_progress()
+        await self._call("reset")
+        await asyncio.sleep(self.random.uniform(0, 0.1))
+        self.cluster.machines[1].freeze()
+        await asyncio.sleep(4)
+        self.cluster.machines[1].thaw()
+        await asyncio.sleep(self.random.uniform(0, 0.01))
+        await self._snapshot()
+
+
+@pytest.mark.parametrize("seed", [64, 103])
+def test_a_snapshot_waits_for_a_transaction_whose_coordinator_moves(seed: int) -> None:
+    world = SnapshotAfterAStall(seed)
+    world.run()
+    assert (len(world.cluster.machines), world.history.counts["snapshot"]) == (4, 1)
 
 
 def test_a_member_survives_a_move_of_its_coordinator_during_an_advance() -> None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from klamm.control.errors import NotYet
 from klamm.control.node_context import TRANSACTIONAL_ID_PREFIX
+from klamm.coordinators.transactions import TRANSACTION_STATE_TOPIC
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 
@@ -33,11 +34,17 @@ async def drain_transactions(call: ControlCall, limit_ms: float, max_age_ms: flo
     deadline_ms = clock.monotonic_ms() + limit_ms
 
     async def attempt() -> None:
-        for ages_ms in await call.cluster.run_unless_paused(_pause_transactions):
+        views = await call.cluster.run_unless_paused(_pause_and_view)
+        if clock.monotonic_ms() >= deadline_ms:
+            return
+        for ages_ms, _, _ in views:
             for name, age_ms in ages_ms.items():
-                has_producer = not name.startswith(TRANSACTIONAL_ID_PREFIX)
-                if has_producer and age_ms < max_age_ms and clock.monotonic_ms() < deadline_ms:
+                if age_ms < max_age_ms and not name.startswith(TRANSACTIONAL_ID_PREFIX):
                     raise NotYet(f"the transaction of {name} is open")
+        # While a coordinator moves, no broker knows its transactions. That of an unavailable node may never come back.
+        loaded = {index for _, indexes, _ in views for index in indexes}
+        if not call.cluster.unavailable_ids and any(len(loaded) < count for _, _, count in views):
+            raise NotYet("a transaction coordinator is not available")
 
     await call.retry(attempt)
 
@@ -66,6 +73,14 @@ def _pause_transactions(context: NodeContext) -> dict[str, float]:
         for shard in broker.transactions.runtime.shards
         for name in shard.open_ids
     }
+
+
+def _pause_and_view(context: NodeContext) -> tuple[dict[str, float], list[int], int]:
+    """Return the result of `_pause_transactions`, the state partitions that it covers, and how many exist."""
+    broker = context.broker
+    topic = broker.metadata.image.topics.by_name.get(TRANSACTION_STATE_TOPIC)
+    loaded = broker.transactions.runtime.loaded_indexes if broker.has_transactions else []
+    return _pause_transactions(context), loaded, 0 if topic is None else len(topic.partitions)
 
 
 def _abort_transactions(context: NodeContext) -> None:

@@ -315,6 +315,11 @@ class CoordinatorRuntime(Generic[S]):
         return [led.active for led in self._led.values() if led.active is not None]
 
     @property
+    def loaded_indexes(self) -> list[int]:
+        """The partitions whose whole state is in `shards`, including the empty ones."""
+        return [led.index for led in self._led.values() if led.state in (ShardState.ACTIVE, ShardState.UNUSED)]
+
+    @property
     def is_loading(self) -> bool:
         """Whether any shard is loading or queued for loading. Failed shards do not count."""
         return any(led.state in (ShardState.INITIAL, ShardState.LOADING) for led in self._led.values())
