@@ -66,12 +66,13 @@ async def replace_bitnami_password(broker: Broker, configured: Mapping[tuple[str
     from klamm.server.config.sources.bitnami import DEFAULT_PASSWORD, DEFAULT_USERS
 
     stored = broker.metadata.image.scram_credentials
+    removable = DEFAULT_USERS if broker.config.is_broker else frozenset()  # a controller may not know all users
     for name in sorted({name for (name, _), password in configured.items() if password != DEFAULT_PASSWORD}):
         mechanism = MECHANISMS[name]
         given = {user: password for (each, user), password in configured.items() if each == name}
         outdated = {
             user: DEFAULT_PASSWORD
-            for user in DEFAULT_USERS.union(given)
+            for user in given.keys() | removable
             if given.get(user) != DEFAULT_PASSWORD and _has_password(stored.get((mechanism, user)), DEFAULT_PASSWORD)
         }
         if not outdated:
@@ -81,7 +82,7 @@ async def replace_bitnami_password(broker: Broker, configured: Mapping[tuple[str
         passwords = {
             user: password
             for user, password in given.items()
-            if user in outdated or (is_renamed and password != DEFAULT_PASSWORD and (mechanism, user) not in stored)
+            if user in outdated or (is_renamed and (mechanism, user) not in stored)
         }
         await set_passwords(broker, passwords, outdated, mechanism)
         message = "%s: the default password of %s is removed, and %s got the password in the variables"

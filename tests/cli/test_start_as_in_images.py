@@ -158,15 +158,46 @@ def test_the_stored_default_is_replaced_under_secure_too(tmp_path):
 
 
 def test_scram_between_new_controllers_is_refused_but_one_controller_starts(tmp_path):
-    variables = {
-        "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
-        "KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL": "PLAIN",
-        "KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL": "SCRAM-SHA-256",
-    }
+    variables = with_controller_listener("SASL_PLAINTEXT", "SCRAM-SHA-256")
     with pytest.raises(ValueError, match="no SCRAM users before they have a leader"):
         plan_cluster(ClusterSpec(brokers=2, port=0, memory=True), variables)
     with started(tmp_path, "--brokers", "1", "--controllers", "1", **variables) as (_, ready):
         assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-256", "user", "bitnami")
+
+
+def test_all_new_users_take_the_place_of_the_default_one(tmp_path):
+    with started(tmp_path, KAFKA_CFG_LISTENERS=USERS["KAFKA_CFG_LISTENERS"]):
+        pass
+    with started(tmp_path, **USERS | {"KAFKA_CLIENT_PASSWORDS": "bitnami,own"}) as (_, ready):
+        logins = [("user", "bitnami"), ("one", "bitnami"), ("two", "own")]
+        assert [is_served(ready["bootstrap_servers"], "SCRAM-SHA-512", *each) for each in logins] == [False, True, True]
+
+
+def with_controller_listener(protocol, mechanism):
+    return {
+        "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": f"PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:{protocol}",
+        "KAFKA_CFG_SASL_MECHANISM_INTER_BROKER_PROTOCOL": "PLAIN",
+        "KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL": mechanism,
+    }
+
+
+@pytest.mark.parametrize("protocol", ["PLAINTEXT", "SASL_PLAINTEXT"])
+def test_a_dedicated_controller_creates_the_scram_users_of_clients(tmp_path, protocol):
+    variables = with_controller_listener(protocol, "PLAIN") | {"KAFKA_CLIENT_PASSWORDS": "own"}
+    with started(tmp_path, "--brokers", "1", "--controllers", "1", **variables) as (_, ready):
+        assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-256", "user", "own")
+        assert not is_served(ready["bootstrap_servers"], "SCRAM-SHA-256", "user", "bitnami")
+
+
+@pytest.mark.parametrize("layout", [("--brokers", "1"), ("--brokers", "1", "--controllers", "1")])
+def test_the_scram_login_of_the_nodes_can_leave_the_default_password(tmp_path, layout):
+    variables = with_controller_listener("SASL_PLAINTEXT", "SCRAM-SHA-512")
+    for password, more in ("bitnami", {}), ("own", {"KAFKA_CONTROLLER_PASSWORD": "own"}):
+        with started(tmp_path, *layout, **variables, **more) as (process, ready):
+            assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-512", "controller_user", password)
+            assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-512", "user", "bitnami")
+            process.terminate()
+            process.wait()
 
 
 def test_formatting_does_not_judge_the_listeners(tmp_path):

@@ -53,8 +53,20 @@ def image_settings(environ: Mapping[str, str], given: Mapping[str, str]) -> Imag
     image = ImageSettings(environ, given)
     add_stores(image)
     if is_for_bitnami(environ):
+        if image.entries("process.roles") == ("controller",):
+            image.scram_users |= _scram_users_of_brokers(ImageSettings(environ, given))
         _add_bitnami(image)
     return image
+
+
+def _scram_users_of_brokers(image: ImageSettings) -> dict[tuple[str, str], str]:
+    """Return the users that a dedicated controller creates for the listeners that only the brokers open.
+
+    The default password is left out, because the brokers' variables may have another one.
+    """
+    image.listeners, image.opened = image.known_listeners, list(image.known_listeners)
+    _add_logins(image)
+    return {user: password for user, password in image.scram_users.items() if password != DEFAULT_PASSWORD}
 
 
 def _add_bitnami(image: ImageSettings) -> None:
@@ -73,7 +85,7 @@ def _add_bitnami(image: ImageSettings) -> None:
             _add_client_auth_of_listener(image, variable, match[1])
     if any(protocol.startswith("SASL_") for protocol in protocols):
         _add_logins(image)
-    else:
+    elif not image.scram_users:
         image.ignore(_USERS, "no listener has SASL")
 
 
