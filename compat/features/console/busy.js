@@ -56,6 +56,20 @@ async function destroy(page, trigger, answer, call, [before, after]) {
   await question(page).waitFor({ state: "detached" });
 }
 
+// Replays the flash of a new row, and returns the background colours that it goes through.
+function coloursOfFlash(row) {
+  const colour = () => globalThis.getComputedStyle(row).backgroundColor;
+  row.classList.remove("new");
+  const colours = new Set([colour()]);
+  row.classList.add("new");
+  const [flash] = row.getAnimations();
+  for (let ms = 0; ms < 2000; ms += 100) {
+    flash.currentTime = ms;
+    colours.add(colour());
+  }
+  return [...colours];
+}
+
 const record = (name, ...fields) => JSON.stringify({ type: "record", name, fields: fields.map((field) => ({ name: field, type: "int", default: 0 })) });
 
 const checks = {
@@ -297,6 +311,8 @@ const checks = {
     await witness("produce", "flashing", Array(150).fill('{"name": "M\\u00fcller"}'));
     await see(page, "1 to 100 of 150");
     await page.waitForFunction(() => globalThis.document.querySelector(".new") && !globalThis.document.getAnimations().length);
+    const colours = await page.locator(".new").first().evaluate(coloursOfFlash);
+    assert.equal(colours.length, 2, `each change of colour repaints the table: ${colours}`);
     await button(page, "Next").first().click();
     await see(page, "101 to 150 of 150");
     assert.equal(await page.locator(".new").count(), 0);
