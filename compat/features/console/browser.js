@@ -6,6 +6,7 @@ const { chromium } = require("playwright-core");
 
 const [root, executablePath, folder, ...rest] = process.argv.slice(2);
 const FLAGS = ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking"];
+const TIMEOUT_MS = 60000; // only against hangs: beside other tests, Chromium can get a third of a core
 const answers = readline.createInterface({ input: process.stdin })[Symbol.asyncIterator]();
 
 // Calls a method of the test's `Witness`, which uses a Kafka client and not the console.
@@ -17,8 +18,8 @@ async function witness(call, ...args) {
 }
 
 // Repeats `check` until it no longer throws.
-async function eventually(check, timeoutMs = 20000) {
-  for (const end = Date.now() + timeoutMs; ; await new Promise((resolve) => setTimeout(resolve, 100))) {
+async function eventually(check) {
+  for (const end = Date.now() + TIMEOUT_MS; ; await new Promise((resolve) => setTimeout(resolve, 100))) {
     try {
       return await check();
     } catch (error) {
@@ -33,7 +34,7 @@ function withBrowser(use) {
     const browser = await chromium.launch({ executablePath, args: FLAGS });
     async function newContext(options = {}) {
       const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options });
-      context.setDefaultTimeout(20000);
+      context.setDefaultTimeout(TIMEOUT_MS);
       context.on("weberror", (event) => console.log(JSON.stringify({ name: "script", error: `${event.error().message} ${event.error().stack}` })));
       return context;
     }

@@ -319,7 +319,7 @@ async function main() {
   let number = 0;
   let result;
   const context = await browser.newContext({ viewport: { width: 1280, height: 800 } });
-  context.setDefaultTimeout(20000);
+  context.setDefaultTimeout(60000);
   context.on("weberror", (event) => (result.error = `error in the page: ${event.error().message}`));
   let failedRequests;
   context.on("requestfailed", (request) => failedRequests.push(`${request.url()}: ${request.failure().errorText}`));

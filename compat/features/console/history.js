@@ -44,15 +44,15 @@ withBrowser(async (newContext) => {
       const truth = await witness("truth", name);
       assert.ok(truth.length > 0);
       assert.deepEqual(sorted(await read(pages[name])), sorted(truth));
-    }, 40000));
+    }));
   }
   await report("a lost quorum", pages.brokers, async () => {
     await pages.members.goto(`${root}broker?id=2`);
     await witness("kill_others");
     await pages.topics.getByText("no active controller").waitFor();
-    await eventually(async () => assert.deepEqual((await table(pages.brokers, "tbody tr", [1])).map(([state]) => state === "up"), [true, false, false]), 40000);
+    await eventually(async () => assert.deepEqual((await table(pages.brokers, "tbody tr", [1])).map(([state]) => state === "up"), [true, false, false]));
     await pages.members.getByRole("alert").filter({ hasNotText: "no active controller" }).waitFor();
     await witness("start_others");
-    await pages.members.locator("table.settings").waitFor({ timeout: 40000 });
+    await pages.members.locator("table.settings").waitFor();
   });
 });
