@@ -220,7 +220,9 @@ class NodeInProcess:
                 await set_passwords(node.broker, passwords)
             else:
                 await create_users(node.broker, None if plan.in_memory else plan.cluster_dir or node.config.log_dirs[0])
-        if node.config.scram_users and is_bitnami_outside_container(plan.environ):
+        # One of several controllers starts without waiting for the quorum, so its metadata can be outdated.
+        has_current_metadata = node.config.is_broker or node.metadata.is_alone
+        if node.config.scram_users and has_current_metadata and is_bitnami_outside_container(plan.environ):
             from klamm.presets.users import replace_bitnami_password
 
             without_preset = plan._replace(has_scram_users=False).config() if plan.has_scram_users else node.config

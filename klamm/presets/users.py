@@ -10,9 +10,13 @@ import logging
 import os
 from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
-from klamm.kproto.messages.alter_user_scram_credentials import AlterUserScramCredentialsRequest
+from klamm.kproto import errors
+from klamm.kproto.messages.alter_user_scram_credentials import (
+    AlterUserScramCredentialsRequest,
+    AlterUserScramCredentialsResponse,
+)
 from klamm.log.disk.disk import RealDisk
 from klamm.metadata.scram_keys import ITERATIONS_MIN, MECHANISMS, keys_of, salted_password
 from klamm.presets.passwords import PUBLISHED
@@ -31,6 +35,8 @@ log = logging.getLogger(__name__)
 
 _MARKER: Final = "klamm.users"
 _MECHANISM: Final = MECHANISMS[SCRAM_MECHANISM]
+_ATTEMPTS: Final = 100
+_RETRY_S: Final = 0.1
 
 
 async def start_issuer(folder: Path, host: str = DEFAULT_HOST, passwords: Mapping[str, str] = PUBLISHED) -> TokenIssuer:
@@ -55,18 +61,31 @@ async def set_passwords(
         if name not in passwords and _has_password(stored.get((mechanism, name)), word)
     ]
     if request.upsertions or request.deletions:
-        await broker.controller.send(request).future()
+        await _store(broker, request)
+
+
+async def _store(broker: Broker, request: AlterUserScramCredentialsRequest) -> None:
+    """Make the changes. Raises KafkaError. This API reports errors only by user, so the channel does not retry them."""
+    for _ in range(_ATTEMPTS):
+        response = cast("AlterUserScramCredentialsResponse", await broker.controller.send(request).future())
+        if all(row.error_code != errors.NOT_CONTROLLER for row in response.results):
+            break
+        await asyncio.sleep(_RETRY_S)
+    for row in response.results:
+        if row.error_code not in (errors.NONE, errors.RESOURCE_NOT_FOUND):  # another node may have deleted the user
+            cause = row.error_message or errors.name_of(row.error_code)
+            raise errors.KafkaError(row.error_code, f"the SCRAM user {row.user} cannot be changed: {cause}")
 
 
 async def replace_bitnami_password(broker: Broker, configured: Mapping[tuple[str, str], str]) -> None:
-    """Replace the stored default password of Bitnami's image with the user's own ones. Raises KafkaError.
+    """Replace the stored default password of Bitnami's image with those in its variables. Raises KafkaError.
 
     `configured` has the passwords of the image's variables, by (mechanism, user). Other stored passwords stay.
     """
-    from klamm.server.config.sources.bitnami import DEFAULT_PASSWORD, DEFAULT_USERS
+    from klamm.server.config.sources.bitnami import CONTROLLER_USER, DEFAULT_PASSWORD, DEFAULT_USERS
 
     stored = broker.metadata.image.scram_credentials
-    removable = DEFAULT_USERS if broker.config.is_broker else frozenset()  # a controller may not know all users
+    removable = DEFAULT_USERS if broker.config.is_broker else {CONTROLLER_USER}  # it may not know the brokers' users
     for name in sorted({name for (name, _), password in configured.items() if password != DEFAULT_PASSWORD}):
         mechanism = MECHANISMS[name]
         given = {user: password for (each, user), password in configured.items() if each == name}
@@ -102,8 +121,7 @@ async def create_users(broker: Broker, directory: str | None) -> None:
     stored = broker.metadata.image.scram_credentials
     # A stored cluster may have the users without the marker, so also check whether any of the users exists.
     if not any(_has_password(stored.get((_MECHANISM, name)), password) for name, password in PUBLISHED.items()):
-        request = scram_credentials(broker.entropy, PUBLISHED, {name for _, name in stored})
-        await broker.controller.send(request).future()
+        await _store(broker, scram_credentials(broker.entropy, PUBLISHED, {name for _, name in stored}))
     if marker is not None:
         disk.write_atomic(marker, content)
 

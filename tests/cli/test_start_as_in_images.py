@@ -6,13 +6,17 @@ import asyncio
 import shutil
 from itertools import product
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from compat.harness.ports import free_port
+from compat.harness.waiting import wait_until
 from klamm.cli.client_access import access_from
 from klamm.client.sasl_login import SaslLogin
 from klamm.client.wire_client import WireClient
 from klamm.findings import Refusal
+from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
@@ -22,6 +26,9 @@ from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.launch.plan import plan_cluster
 from klamm.launch.spec import ClusterSpec
 from klamm.presets.certificates import certificates
+from klamm.presets.users import set_passwords
+from klamm.runtime.entropy import SystemEntropy
+from klamm.runtime.reply import Reply
 from tests.cli.commands import run, started
 from tests.served_node import started_node
 
@@ -189,15 +196,65 @@ def test_a_dedicated_controller_creates_the_scram_users_of_clients(tmp_path, pro
         assert not is_served(ready["bootstrap_servers"], "SCRAM-SHA-256", "user", "bitnami")
 
 
+@pytest.mark.parametrize("user", ["controller_user", "renamed"])
 @pytest.mark.parametrize("layout", [("--brokers", "1"), ("--brokers", "1", "--controllers", "1")])
-def test_the_scram_login_of_the_nodes_can_leave_the_default_password(tmp_path, layout):
+def test_the_scram_login_of_the_nodes_can_leave_the_default_password(tmp_path, layout, user):
     variables = with_controller_listener("SASL_PLAINTEXT", "SCRAM-SHA-512")
-    for password, more in ("bitnami", {}), ("own", {"KAFKA_CONTROLLER_PASSWORD": "own"}):
+    default, own = ("controller_user", "bitnami"), (user, "own")
+    for login, more in (default, {}), (own, {"KAFKA_CONTROLLER_USER": user, "KAFKA_CONTROLLER_PASSWORD": "own"}):
         with started(tmp_path, *layout, **variables, **more) as (process, ready):
-            assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-512", "controller_user", password)
+            assert [
+                each for each in (default, own) if is_served(ready["bootstrap_servers"], "SCRAM-SHA-512", *each)
+            ] == [login]
             assert is_served(ready["bootstrap_servers"], "SCRAM-SHA-512", "user", "bitnami")
             process.terminate()
             process.wait()
+
+
+def test_a_controller_without_its_quorum_starts_and_changes_no_password(tmp_path):
+    addresses = {node: f"127.0.0.1:{free_port()}" for node in ("1", "2")}
+    variables = with_controller_listener("SASL_PLAINTEXT", "PLAIN") | {
+        "KAFKA_KRAFT_CLUSTER_ID": "abcdefghijklmnopqrstuv",
+        "KAFKA_CFG_PROCESS_ROLES": "controller",
+        "KAFKA_CFG_CONTROLLER_LISTENER_NAMES": "CONTROLLER",
+        "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS": ",".join(map("@".join, addresses.items())),
+        "KAFKA_CFG_LISTENER_NAME_CONTROLLER_SASL_ENABLED_MECHANISMS": "PLAIN,SCRAM-SHA-512",
+        "KAFKA_CFG_METADATA_LOG_MAX_RECORD_BYTES_BETWEEN_SNAPSHOTS": "100",
+    }
+
+    def controller(node, **more):
+        (tmp_path / node).mkdir(exist_ok=True)
+        own = {"KAFKA_CFG_NODE_ID": node, "KAFKA_CFG_LISTENERS": f"CONTROLLER://{addresses[node]}"}
+        return started(tmp_path / node, "--port", addresses[node].partition(":")[2], **variables, **own, **more)
+
+    with controller("1"), controller("2"):
+        snapshots = "1/**/*[1-9]*.checkpoint"  # not the one at offset 0, which has the bootstrap records
+        wait_until(lambda: any(b"user" in each.read_bytes() for each in tmp_path.glob(snapshots)))
+    with controller("1", KAFKA_CLIENT_PASSWORDS="own") as (process, _):
+        process.terminate()
+        assert "the default password of" not in process.stderr.read()
+
+
+def controller_that_responds(*codes):
+    """Return a stand-in for a broker whose controller gives each user the next of these error codes."""
+    left, result = list(codes), AlterUserScramCredentialsResponse.AlterUserScramCredentialsResult
+
+    def send(request):
+        code, reply = left.pop(0), Reply()
+        rows = [result(user=row.name, error_code=code, error_message=None) for row in request.upsertions]
+        reply.resolve(AlterUserScramCredentialsResponse(results=rows))
+        return reply
+
+    metadata = SimpleNamespace(image=SimpleNamespace(scram_credentials={}))
+    return SimpleNamespace(metadata=metadata, entropy=SystemEntropy(), controller=SimpleNamespace(send=send)), left
+
+
+def test_a_password_is_stored_by_the_next_controller_or_the_startup_fails():
+    broker, left = controller_that_responds(errors.NOT_CONTROLLER, errors.NONE, errors.CLUSTER_AUTHORIZATION_FAILED)
+    asyncio.run(set_passwords(broker, {"ann": "own"}))
+    assert len(left) == 1
+    with pytest.raises(KafkaError, match="ann cannot be changed: CLUSTER_AUTHORIZATION_FAILED"):
+        asyncio.run(set_passwords(broker, {"ann": "own"}))
 
 
 def test_formatting_does_not_judge_the_listeners(tmp_path):

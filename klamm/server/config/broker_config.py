@@ -354,7 +354,7 @@ class _ConfigLoader:
         for variable, name, text in image.added:
             if name not in self.settings or self.settings[name].origin.layer != OVERRIDE:
                 self.add(name, text, Origin(ENVIRONMENT, variable))
-        self.warnings += image.warnings
+        self.warnings += dict.fromkeys(image.warnings)
         return image
 
     def add_file(self, properties: Iterable[Property], file_name: str) -> None:

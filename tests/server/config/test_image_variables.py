@@ -221,6 +221,29 @@ def test_the_published_password_is_a_default_with_a_warning() -> None:
     assert options(load(SASL, BROKER_USER="old", BROKER_PASSWORD="word"), "SASL_PLAINTEXT") == {"user_old": "word"}
 
 
+CONTROLLER = {
+    "CFG_PROCESS_ROLES": "controller",
+    "CFG_LISTENERS": "CONTROLLER://:9093",
+    "CFG_LISTENER_SECURITY_PROTOCOL_MAP": "INNER:SASL_PLAINTEXT,CLIENT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+}
+
+
+@pytest.mark.parametrize(("passwords", "expected"), [("", {}), ("bitnami,own", {"one": "bitnami", "two": "own"})])
+def test_a_dedicated_controller_creates_the_users_whose_passwords_it_is_given(passwords, expected):
+    users = load(CLUSTER | CONTROLLER, CLIENT_PASSWORDS=passwords).scram_users
+    assert {user: word for (mechanism, user), word in users.items() if mechanism == "SCRAM-SHA-512"} == expected
+
+
+@pytest.mark.parametrize("node", [{}, {"CFG_LISTENERS": "INNER://:9094,CONTROLLER://:9093,CLIENT://:9092"}, CONTROLLER])
+def test_each_node_stores_the_password_that_the_brokers_log_in_with(node):
+    config = load(CLUSTER | node, INTER_BROKER_USER="one", INTER_BROKER_PASSWORD="inner")
+    assert (config.scram_users["SCRAM-SHA-512", "one"], config.scram_users["SCRAM-SHA-256", "one"]) == (
+        "inner",
+        "first",
+    )
+    assert sum("one password for one" in warning for warning in config.warnings) == config.is_broker
+
+
 def test_own_login_modules_get_no_published_password(folder: Path) -> None:
     inline = {
         "CFG_SASL_ENABLED_MECHANISMS": "PLAIN",

@@ -22,6 +22,7 @@ CONFIG_DIR: Final = "/opt/bitnami/kafka/config"
 MOUNTED_DIR: Final = "/bitnami/kafka/config"
 """The directory in which users mount files. Bitnami's image copies the files to `CONFIG_DIR`."""
 DEFAULT_PASSWORD: Final = "bitnami"
+CONTROLLER_USER: Final = "controller_user"
 
 _DEFAULT: Final = "default of Bitnami's image"
 _ITEM: Final = r"[^,;\s]+"
@@ -38,7 +39,7 @@ _PASSWORD_MECHANISMS: Final = ("PLAIN", *SCRAM)
 # Kind of connection between nodes -> the default user, and the setting with the mechanism.
 _NODE_LOGINS: Final = {
     "INTER_BROKER": ("user", "sasl.mechanism.inter.broker.protocol"),
-    "CONTROLLER": ("controller_user", "sasl.mechanism.controller.protocol"),
+    "CONTROLLER": (CONTROLLER_USER, "sasl.mechanism.controller.protocol"),
 }
 DEFAULT_USERS: Final = frozenset(user for user, _ in _NODE_LOGINS.values())
 _KEY_STORE: Final = ("ssl.keystore.location", "ssl.keystore.key")
@@ -53,7 +54,7 @@ def image_settings(environ: Mapping[str, str], given: Mapping[str, str]) -> Imag
     image = ImageSettings(environ, given)
     add_stores(image)
     if is_for_bitnami(environ):
-        if image.entries("process.roles") == ("controller",):
+        if image.entries("process.roles") == ("controller",) and _value(image, _PASSWORDS):
             image.scram_users |= _scram_users_of_brokers(ImageSettings(environ, given))
         _add_bitnami(image)
     return image
@@ -62,11 +63,15 @@ def image_settings(environ: Mapping[str, str], given: Mapping[str, str]) -> Imag
 def _scram_users_of_brokers(image: ImageSettings) -> dict[tuple[str, str], str]:
     """Return the users that a dedicated controller creates for the listeners that only the brokers open.
 
-    The default password is left out, because the brokers' variables may have another one.
+    A node's login with the default password is left out, because the brokers' variables may have another one.
     """
     image.listeners, image.opened = image.known_listeners, list(image.known_listeners)
     _add_logins(image)
-    return {user: password for user, password in image.scram_users.items() if password != DEFAULT_PASSWORD}
+    return {
+        (mechanism, user): password
+        for (mechanism, user), password in image.scram_users.items()
+        if password != DEFAULT_PASSWORD or user in _client_users(image)
+    }
 
 
 def _add_bitnami(image: ImageSettings) -> None:
@@ -229,12 +234,21 @@ def _add_listener(image: ImageSettings, listener: str, kind: str | None, has_use
             if mechanism in (node_mechanism, "PLAIN"):
                 users[login["username"]] = login["password"]
         if mechanism in SCRAM:
-            image.scram_users |= {(mechanism, user): password for user, password in users.items()}
+            _add_scram_users(image, mechanism, users, login.get("username") if mechanism == node_mechanism else None)
         elif not needs_module and has_users and is_for_clients:
             image.ignore(_USERS, f"for PLAIN on {listener}, a login module is set")
         if needs_module:
             options = login | {f"user_{user}": secret for user, secret in users.items() if mechanism not in SCRAM}
             image.add(_USERS, name, jaas_config(mechanism, options))
+
+
+def _add_scram_users(image: ImageSettings, mechanism: str, users: Mapping[str, str], node_user: str | None) -> None:
+    """Add users. All listeners share them, so a node's password wins over a client's, in any order of the listeners."""
+    for user, password in users.items():
+        if image.scram_users.setdefault((mechanism, user), password) != password:
+            image.warnings.append(f"{mechanism} has one password for {user}: that of the nodes applies to clients too")
+            if user == node_user:
+                image.scram_users[mechanism, user] = password
 
 
 def _client_users(image: ImageSettings) -> dict[str, str]:
@@ -256,9 +270,8 @@ def _node_login(image: ImageSettings, kind: str) -> dict[str, str]:
 
 
 def _password(image: ImageSettings, variable: str) -> str:
-    warning = f"{variable} is not set: the published password of Bitnami's image is used"
-    if not _value(image, variable) and warning not in image.warnings:
-        image.warnings.append(warning)
+    if not _value(image, variable):
+        image.warnings.append(f"{variable} is not set: the published password of Bitnami's image is used")
     password, old_name = _value(image, variable) or DEFAULT_PASSWORD, _OLD_NAMES.get(variable, variable)
     if DEFAULT_PASSWORD in re.findall(_ITEM, password):
         image.with_default_password.add(old_name if image.variable(old_name) else variable)
