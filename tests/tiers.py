@@ -7,9 +7,9 @@ from pathlib import Path
 
 from tests.times import Cost
 
-QUICK_MAX_CPU_S = 0.8
+QUICK_MAX_CPU_S = 0.6
 QUICK_MAX_WALL_S = 2.5
-"""With these limits, `make test` takes about a minute on two cores. A file may wait for longer than it computes."""
+"""With these limits, `make test` takes at most 90 s on two slow cores. A file may wait for longer than it computes."""
 ALWAYS_QUICK = ("tests/test_readme.py",)
 """It uses each main feature once, which is what a newcomer wants to know."""
 UNRECORDED = Cost(wall_s=1.0)
@@ -33,7 +33,7 @@ def files_in(*paths):
 
 def is_quick(file, costs):
     cost = costs.get(file, UNRECORDED)
-    is_cheap = cost.cpu_s <= QUICK_MAX_CPU_S and cost.wall_s <= QUICK_MAX_WALL_S
+    is_cheap = round(cost.cpu_s, 1) <= QUICK_MAX_CPU_S and round(cost.wall_s, 1) <= QUICK_MAX_WALL_S
     return is_cheap or file in ALWAYS_QUICK
 
 
