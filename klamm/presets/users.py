@@ -103,7 +103,12 @@ async def replace_bitnami_password(broker: Broker, configured: Mapping[tuple[str
             for user, password in given.items()
             if user in outdated or (is_renamed and (mechanism, user) not in stored)
         }
-        await set_passwords(broker, passwords, outdated, mechanism)
+        try:
+            await set_passwords(broker, passwords, outdated, mechanism)
+        except errors.KafkaError as error:
+            way_out = "Change it with kafka-configs, or let this node do so, which needs Alter on the cluster"
+            problem = f"{name} still has the default password of Bitnami's image, because {error.message}"
+            raise errors.KafkaError(error.code, f"{problem.rstrip('.')}. {way_out}") from None
         message = "%s: the default password of %s is removed, and %s got the password in the variables"
         log.warning(message, name, ", ".join(sorted(outdated)), ", ".join(passwords) or "no user")
 

@@ -25,8 +25,9 @@ from klamm.kproto.messages.alter_user_scram_credentials import (
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.launch.plan import plan_cluster
 from klamm.launch.spec import ClusterSpec
+from klamm.metadata.scram_keys import keys_of, salted_password
 from klamm.presets.certificates import certificates
-from klamm.presets.users import set_passwords
+from klamm.presets.users import replace_bitnami_password, set_passwords
 from klamm.runtime.entropy import SystemEntropy
 from klamm.runtime.reply import Reply
 from tests.cli.commands import run, started
@@ -255,6 +256,15 @@ def test_a_password_is_stored_by_the_next_controller_or_the_startup_fails():
     assert len(left) == 1
     with pytest.raises(KafkaError, match="ann cannot be changed: CLUSTER_AUTHORIZATION_FAILED"):
         asyncio.run(set_passwords(broker, {"ann": "own"}))
+
+
+def test_a_node_that_may_not_replace_the_default_password_names_the_way_out():
+    broker, _ = controller_that_responds(errors.CLUSTER_AUTHORIZATION_FAILED)
+    salted = salted_password(1, "bitnami", b"salt", 4096)
+    stored = SimpleNamespace(mechanism=1, iterations=4096, salt=b"salt", stored_key=keys_of(1, salted)[0])
+    broker.metadata.image.scram_credentials[1, "user"], broker.config = stored, SimpleNamespace(is_broker=True)
+    with pytest.raises(KafkaError, match=r"still has the default password.*AUTHORIZATION_FAILED.*Alter on the cluster"):
+        asyncio.run(replace_bitnami_password(broker, {("SCRAM-SHA-256", "user"): "own"}))
 
 
 def test_formatting_does_not_judge_the_listeners(tmp_path):

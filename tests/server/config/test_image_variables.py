@@ -228,20 +228,33 @@ CONTROLLER = {
 }
 
 
-@pytest.mark.parametrize(("passwords", "expected"), [("", {}), ("bitnami,own", {"one": "bitnami", "two": "own"})])
-def test_a_dedicated_controller_creates_the_users_whose_passwords_it_is_given(passwords, expected):
-    users = load(CLUSTER | CONTROLLER, CLIENT_PASSWORDS=passwords).scram_users
-    assert {user: word for (mechanism, user), word in users.items() if mechanism == "SCRAM-SHA-512"} == expected
+@pytest.mark.parametrize(
+    ("variables", "expected"),
+    [
+        ({"CLIENT_PASSWORDS": ""}, {}),
+        ({"CLIENT_USERS": ""}, {}),
+        ({"CLIENT_PASSWORDS": "bitnami,own"}, {"one": "bitnami", "two": "own"}),
+        ({"CLIENT_USERS": "", "CLIENT_PASSWORDS": "", "INTER_BROKER_PASSWORD": "inner"}, {"user": "inner"}),
+    ],
+)
+def test_a_dedicated_controller_creates_the_users_whose_passwords_it_is_given(variables, expected):
+    config = load(CLUSTER | CONTROLLER | variables)
+    assert {user: word for (name, user), word in config.scram_users.items() if name == "SCRAM-SHA-512"} == expected
+    assert any("creates no SCRAM users" in warning for warning in config.warnings) == (not expected)
 
 
-@pytest.mark.parametrize("node", [{}, {"CFG_LISTENERS": "INNER://:9094,CONTROLLER://:9093,CLIENT://:9092"}, CONTROLLER])
-def test_each_node_stores_the_password_that_the_brokers_log_in_with(node):
+@pytest.mark.parametrize(
+    ("node", "stored"),
+    [
+        ({}, "inner"),
+        ({"CFG_LISTENERS": "INNER://:9094,CONTROLLER://:9093,CLIENT://:9092"}, "first"),
+        (CONTROLLER, "inner"),
+    ],
+)
+def test_a_user_with_two_passwords(node, stored):
     config = load(CLUSTER | node, INTER_BROKER_USER="one", INTER_BROKER_PASSWORD="inner")
-    assert (config.scram_users["SCRAM-SHA-512", "one"], config.scram_users["SCRAM-SHA-256", "one"]) == (
-        "inner",
-        "first",
-    )
-    assert sum("one password for one" in warning for warning in config.warnings) == config.is_broker
+    assert [config.scram_users[name, "one"] for name in ("SCRAM-SHA-512", "SCRAM-SHA-256")] == [stored, "first"]
+    assert sum("one has two passwords" in warning for warning in config.warnings) == config.is_broker
 
 
 def test_own_login_modules_get_no_published_password(folder: Path) -> None:

@@ -54,8 +54,11 @@ def image_settings(environ: Mapping[str, str], given: Mapping[str, str]) -> Imag
     image = ImageSettings(environ, given)
     add_stores(image)
     if is_for_bitnami(environ):
-        if image.entries("process.roles") == ("controller",) and _value(image, _PASSWORDS):
-            image.scram_users |= _scram_users_of_brokers(ImageSettings(environ, given))
+        if image.entries("process.roles") == ("controller",):
+            try:
+                image.scram_users |= _scram_users_of_brokers(ImageSettings(environ, given))
+            except ConfigError as error:  # a controller runs without them, and its cluster may have them already
+                image.warnings.append(f"this controller creates no SCRAM users for the brokers: {error}")
         _add_bitnami(image)
     return image
 
@@ -63,15 +66,14 @@ def image_settings(environ: Mapping[str, str], given: Mapping[str, str]) -> Imag
 def _scram_users_of_brokers(image: ImageSettings) -> dict[tuple[str, str], str]:
     """Return the users that a dedicated controller creates for the listeners that only the brokers open.
 
-    A node's login with the default password is left out, because the brokers' variables may have another one.
+    A password that no variable sets is left out, because the brokers' variables may have another one.
     """
-    image.listeners, image.opened = image.known_listeners, list(image.known_listeners)
+    # The last listener decides a user's password, and the brokers must be able to log in to each other.
+    image.listeners = dict(sorted(image.known_listeners.items(), key=lambda item: item[0] == _between_brokers(image)))
+    image.opened = list(image.listeners)
     _add_logins(image)
-    return {
-        (mechanism, user): password
-        for (mechanism, user), password in image.scram_users.items()
-        if password != DEFAULT_PASSWORD or user in _client_users(image)
-    }
+    chosen = _client_users(image) if image.scram_users and _value(image, _PASSWORDS) else {}
+    return {key: word for key, word in image.scram_users.items() if word != DEFAULT_PASSWORD or key[1] in chosen}
 
 
 def _add_bitnami(image: ImageSettings) -> None:
@@ -196,11 +198,8 @@ def _add_logins(image: ImageSettings) -> None:
         image.add_default(jaas_file, JAAS_FILE, jaas_file)
     has_users = bool(_value(image, _USERS) or _value(image, _PASSWORDS))
     uses_file = jaas_file is not None or (JAAS_FILE in image.texts and not has_users)
-    between_brokers = image.texts.get("inter.broker.listener.name") or image.texts.get(
-        "security.inter.broker.protocol", "INTERNAL"
-    )
     kinds = dict.fromkeys(map(str.upper, image.entries(CONTROLLER_NAMES)), "CONTROLLER")
-    kinds[between_brokers.strip().upper()] = "INTER_BROKER"
+    kinds[_between_brokers(image)] = "INTER_BROKER"
     for listener, protocol in image.listeners.items():
         if protocol.startswith("SASL_"):
             _add_listener(image, listener, kinds.get(listener), has_users, uses_file)
@@ -234,7 +233,7 @@ def _add_listener(image: ImageSettings, listener: str, kind: str | None, has_use
             if mechanism in (node_mechanism, "PLAIN"):
                 users[login["username"]] = login["password"]
         if mechanism in SCRAM:
-            _add_scram_users(image, mechanism, users, login.get("username") if mechanism == node_mechanism else None)
+            _add_scram_users(image, mechanism, users)
         elif not needs_module and has_users and is_for_clients:
             image.ignore(_USERS, f"for PLAIN on {listener}, a login module is set")
         if needs_module:
@@ -242,13 +241,22 @@ def _add_listener(image: ImageSettings, listener: str, kind: str | None, has_use
             image.add(_USERS, name, jaas_config(mechanism, options))
 
 
-def _add_scram_users(image: ImageSettings, mechanism: str, users: Mapping[str, str], node_user: str | None) -> None:
-    """Add users. All listeners share them, so a node's password wins over a client's, in any order of the listeners."""
+def _add_scram_users(image: ImageSettings, mechanism: str, users: Mapping[str, str]) -> None:
     for user, password in users.items():
-        if image.scram_users.setdefault((mechanism, user), password) != password:
-            image.warnings.append(f"{mechanism} has one password for {user}: that of the nodes applies to clients too")
-            if user == node_user:
-                image.scram_users[mechanism, user] = password
+        if image.scram_users.get((mechanism, user), password) != password:
+            image.warnings.append(
+                f"{user} has two passwords, but {mechanism} stores only that of the last listener:"
+                " give the nodes other names in KAFKA_INTER_BROKER_USER and KAFKA_CONTROLLER_USER"
+            )
+        image.scram_users[mechanism, user] = password
+
+
+def _between_brokers(image: ImageSettings) -> str:
+    """Return the name of the inter-broker listener."""
+    name = image.texts.get("inter.broker.listener.name") or image.texts.get(
+        "security.inter.broker.protocol", "INTERNAL"
+    )
+    return name.strip().upper()
 
 
 def _client_users(image: ImageSettings) -> dict[str, str]:
