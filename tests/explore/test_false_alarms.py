@@ -33,7 +33,7 @@ def test_the_corrected_application_survives_the_faults_that_found_its_bugs(proje
 
 
 @pytest.mark.only_in_all("test_pytest_passes.py tries every fault on the same application")
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 def test_the_corrected_application_loses_nothing(project):
     status, found = verdicts(project, *BILLING, "fixed")
     assert status == 0

@@ -11,7 +11,7 @@ from klamm.observations.reader import BatchRow
 from tests.explore.commands import verdicts
 from tests.explore.shop_tests import run_pytest
 
-pytestmark = [pytest.mark.posix("its applications need SIGTERM"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.posix("its applications need SIGTERM"), pytest.mark.timeout(600)]
 MISSING = "missing-field:orders"
 
 

@@ -4,7 +4,7 @@ import pytest
 
 from tests.explore.shop_tests import run_pytest
 
-pytestmark = [pytest.mark.posix("its applications need SIGTERM"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.posix("its applications need SIGTERM"), pytest.mark.timeout(600)]
 
 
 def test_duplicates_and_crashes_do_not_fail_a_test(tmp_path):

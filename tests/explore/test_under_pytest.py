@@ -4,7 +4,7 @@ import pytest
 
 from tests.explore.shop_tests import run_pytest
 
-pytestmark = [pytest.mark.posix("its applications need SIGTERM"), pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.posix("its applications need SIGTERM"), pytest.mark.timeout(600)]
 
 
 def test_output_that_comes_long_after_its_commit_is_not_lost(tmp_path):

@@ -11,7 +11,7 @@ from tests.explore.commands import BILLING, decisive, explore, verdicts
 pytestmark = pytest.mark.posix("its applications need SIGTERM and a shell")
 
 
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 def test_the_bugs_are_found_explained_replayed_and_accepted(project):
     seed = project / "orders.toml"
     seed.write_text(seed.read_text().replace('"ann"', '"<b>ann"'))

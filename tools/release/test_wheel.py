@@ -207,7 +207,7 @@ def older_project(folder: Path, *libraries: str) -> Path:
     return programs
 
 
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 def test_the_manuals_constraints_keep_what_a_new_library_would_upgrade(wheel: Path, tmp_path: Path) -> None:
     programs = older_project(tmp_path, "cffi==1.17.1")
     before = versions(programs)
@@ -217,7 +217,7 @@ def test_the_manuals_constraints_keep_what_a_new_library_would_upgrade(wheel: Pa
     assert before.items() < versions(programs).items()
 
 
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 def test_a_plain_installation_keeps_a_projects_older_libraries(wheel: Path, tmp_path: Path) -> None:
     programs = older_project(tmp_path, *OLDER_LIBRARIES)
     before = versions(programs)

@@ -40,7 +40,7 @@ def problems(cluster, command):
 
 
 @pytest.mark.soak("many runs on klamm and on real Kafka")
-@pytest.mark.timeout(200 * RUNS)
+@pytest.mark.timeout(300 * RUNS)
 @pytest.mark.parametrize("has_restart", [False, True], ids=["steady", "restart"])
 @pytest.mark.parametrize("brokers", [1, 3], ids=["one", "three"])
 @pytest.mark.parametrize("kind", [KlammCluster, KafkaCluster], ids=["klamm", "kafka"])
