@@ -44,6 +44,7 @@ def main():
     parser.add_argument("--in", dest="paths", **paths, help="a folder or test file; repeatable (default: tests)")
     parser.add_argument("--without", **paths, help="a folder or test file to leave out; repeatable")
     parser.add_argument("--record", action="store_true", help="write the times of these files to .ci/times.tsv")
+    parser.add_argument("--failures", type=os.path.abspath, metavar="FILE", help="append the failed tests' names")
     arguments, options = parser.parse_known_args()
     options = [option for option in options if option not in ("-q", "--quiet")]  # a second -q would omit the summary
     if arguments.record and (others := set(options) - OPTIONS_FOR_RECORDING):
@@ -59,10 +60,10 @@ def main():
     if arguments.tier != "all":
         costs = times.by_file(times.read(times.RECORDED))
         files = [file for file in files if is_quick(file, costs) == (arguments.tier == "quick")]
-    has_passed = run_files(files, options, records_times=arguments.record) == PASSED
+    verdict = run_files(files, options, records_times=arguments.record, failures_file=arguments.failures)
     if arguments.tier == "quick":
         print("These were the quick tests. `make test-all` runs the rest too.")
-    return 0 if has_passed else 1
+    return 0 if verdict == PASSED else 1
 
 
 if __name__ == "__main__":

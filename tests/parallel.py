@@ -191,7 +191,7 @@ def _verdict(results):
     return PASSED if any(result.status == 0 for result in results) else NOTHING
 
 
-def run_files(files, options, *, records_times=False):
+def run_files(files, options, *, records_times=False, failures_file=None):
     """Run the files with these options of pytest. Return PASSED, FAILED or NOTHING."""
     runs = (times.LANDING,) if "--landing" in options else (times.LANDING, times.ALL)
     recorded = times.by_file(times.read(times.RECORDED), runs)
@@ -207,6 +207,9 @@ def run_files(files, options, *, records_times=False):
     failures = sorted(line for result in results for line in result.failures)
     for line in failures:  # the output of later processes has scrolled these away
         print(line)
+    if failures_file:
+        with open(failures_file, "a", encoding="utf-8") as file:
+            file.writelines(f"{line}\n" for line in failures)
     if len(results) < len(shares):
         print("The run was stopped at its first failure.")
     verdict = _verdict(results)

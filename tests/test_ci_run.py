@@ -25,7 +25,11 @@ PROGRAMS = (
 STAND_IN = """#!/bin/sh
 echo "$0 $*" >>commands
 [ "${0##*/}" != git ] || printf 'a.rs\\0'
-case "$0 $*" in *"$FAILING"*) exit 1; esac
+case "$0 $*" in *"$FAILING"*) ;; *) exit 0; esac
+for word in $*; do
+  case $word in *--failures=*) echo "FAILED a test" >>"${word#*--failures=}"; esac
+done
+exit 1
 """
 CHEAP = {"install", "quick", "install-dev", "lint", "types", "docs"}
 EXPENSIVE = {"slow", "compat", "packages", "wheel", "promises", "console", "kafka-python", "pure-python"}
@@ -36,6 +40,7 @@ class Run(NamedTuple):
     passed: set
     failed: set
     commands: str
+    last_line: str
 
 
 @pytest.fixture
@@ -57,7 +62,7 @@ def ci_run(tmp_path):
             set(re.findall(rf"^([\w-]+) +{result} in +\d+ s$", done.stdout, re.MULTILINE))
             for result in ("passed", "FAILED")
         )
-        return Run(done.returncode, passed, failed, (tmp_path / "commands").read_text())
+        return Run(done.returncode, passed, failed, (tmp_path / "commands").read_text(), done.stdout.splitlines()[-1])
 
     return run
 
@@ -101,7 +106,12 @@ def test_any_command_of_a_later_step_fails_the_run_but_the_other_steps_go_on(ci_
     assert (run.status, run.failed, run.passed) == (1, {step}, (CHEAP | EXPENSIVE) - {step})
 
 
+@pytest.mark.parametrize("command", ["make test", "--tier slow", "--in compat/promises"])
+def test_a_run_ends_with_the_failed_tests(ci_run, command):
+    assert ci_run(failing=command).last_line == "FAILED a test"
+
+
 def test_named_steps_run_alone(ci_run):
     assert ci_run("docs")[:3] == (0, {"install", "docs"}, set())
     assert ci_run("lint", "docs", failing="make lint")[:3] == (1, {"install", "docs"}, {"lint"})
-    assert ci_run("misspelt") == (2, set(), set(), "")
+    assert ci_run("misspelt")[:4] == (2, set(), set(), "")

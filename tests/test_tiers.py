@@ -257,8 +257,10 @@ def test_the_first_failure_stops_the_other_processes_and_their_fixtures(project)
 
 def test_the_parallel_run_ends_with_its_failures(project):
     write(project, assertion="def test_wrong(): assert 0", crash="def test_crash(): os._exit(9)")
-    done = run(project, "tests", "--color=yes")
+    (project / "failures").write_text("of an earlier run\n")
+    done = run(project, "tests", "--color=yes", "--failures=failures")
     wrong, crash, summary = done.stdout.splitlines()[-3:]
+    assert (project / "failures").read_text().splitlines() == ["of an earlier run", wrong, crash]
     assert wrong.startswith("FAILED tests/test_assertion.py::test_wrong")
     assert (done.returncode, crash) == (1, "the pytest process of tests/test_crash.py exited with status 9")
     assert summary.startswith("FAILED: 0 passed, 1 failed")
