@@ -106,8 +106,8 @@ async def replace_bitnami_password(broker: Broker, configured: Mapping[tuple[str
         try:
             await set_passwords(broker, passwords, outdated, mechanism)
         except errors.KafkaError as error:
-            way_out = "Change it with kafka-configs, or let this node do so, which needs Alter on the cluster"
-            problem = f"{name} still has the default password of Bitnami's image, because {error.message}"
+            way_out = "With ACLs, grant this node Alter on the cluster, or add it to the controllers' super.users"
+            problem = f"a {name} user still has the default password of Bitnami's image, because {error.message}"
             raise errors.KafkaError(error.code, f"{problem.rstrip('.')}. {way_out}") from None
         message = "%s: the default password of %s is removed, and %s got the password in the variables"
         log.warning(message, name, ", ".join(sorted(outdated)), ", ".join(passwords) or "no user")
