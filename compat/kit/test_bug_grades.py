@@ -104,7 +104,6 @@ def test_one_case_shows_the_bug(name: str, run_with_bug: RunWithBug) -> None:
 
 
 @pytest.mark.soak("runs the kit for each injected bug")
-@pytest.mark.timeout(600)  # with heartbeat-hides-rebalance, the kit waits for its timeout in every round
 @pytest.mark.parametrize("name", BUGS)
 def test_bug_is_one_cause_with_its_grade(name: str, run_with_bug: RunWithBug) -> None:
     _assert_one_cause(name, run_with_bug(name, QUICK))

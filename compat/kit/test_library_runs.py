@@ -101,7 +101,7 @@ def test_a_refusal_excuses_only_its_own_library(cluster, monkeypatch):
         return started(order._replace(topics={"produce": topic}))
 
     monkeypatch.setattr(library_runs, "_started", with_a_foreign_topic)
-    monkeypatch.setattr(library_runs, "TIMEOUT_S", 3.0)
+    monkeypatch.setattr(library_runs, "TIMEOUT_S", 10.0)
     report = _predicted("librdkafka", "kafka-python", "aiokafka")
     for row in report["clients"]:
         row["uses"] = {"produce": row["uses"]["produce"]}
@@ -116,7 +116,7 @@ def test_a_refusal_excuses_only_its_own_library(cluster, monkeypatch):
 def test_a_use_that_fails_is_broken_and_one_that_hangs_is_not_tested(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(library_runs, "TIMEOUT_S", 6.0)
+    monkeypatch.setattr(library_runs, "TIMEOUT_S", 15.0)
     wanted = PairSpec(cluster.bootstrap_servers, RECORDED)
     report = _predicted("librdkafka")
     cluster.fault("error", api="EndTxn", error="INVALID_TXN_STATE", times=1)

@@ -16,7 +16,6 @@ from compat.storage.shared_directory.streams_group import INTERNAL_TOPICS
 pytestmark = [
     pytest.mark.not_in_ci("starts real Kafka"),
     pytest.mark.needs("java", "javac", "mvn"),
-    pytest.mark.timeout(600),
 ]
 
 

@@ -11,7 +11,7 @@ from compat.features.console.witness import Witness
 from klamm.server.config.authorizer_settings import STANDARD_AUTHORIZER
 from klamm.testing import Cluster
 
-pytestmark = [pytest.mark.needs("node", "npm", "chromium"), pytest.mark.timeout(600)]
+pytestmark = pytest.mark.needs("node", "npm", "chromium")
 
 
 def test_forms_change_only_what_was_asked_and_lists_stay_true(tmp_path):

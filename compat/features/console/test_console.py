@@ -92,7 +92,6 @@ def send_with_new_producers(bootstrap: str, client_id: str) -> None:
 
 
 @pytest.mark.needs("node", "npm", "chromium")
-@pytest.mark.timeout(600)
 def test_features(tmp_path: Path) -> None:
     folder = Path(os.environ.get(SCREENSHOTS, tmp_path))
     package = node_package(HERE)

@@ -28,7 +28,7 @@ from tests.control.test_connection_numbers import (
 from tests.finding_kinds import stops
 from tests.observations.clients import kinds, make_all_mistakes
 
-pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn")]
 SEED = '[[topics]]\nname = "prices"\nrecords = [{ key = "tea", value = "2" }]\n'
 
 

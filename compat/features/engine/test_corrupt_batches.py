@@ -11,7 +11,7 @@ from tests.control.test_corrupt_batches import (  # noqa: F401
     test_real_clients_fail_their_check_with_each_codec,
 )
 
-pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn")]
 
 
 @pytest.fixture(scope="module")

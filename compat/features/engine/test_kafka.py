@@ -15,7 +15,7 @@ from klamm.metadata.features import metadata_version_of
 from klamm.system import real_time
 from klamm.testing import Cluster, ClusterError
 
-pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn")]
 
 
 def levels(cluster):

@@ -20,7 +20,7 @@ from tests.control.test_requests import (  # noqa: F401
     test_topic_ids_keep_their_names_after_a_deletion,
 )
 
-pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn")]
 
 
 @pytest.fixture(scope="module")

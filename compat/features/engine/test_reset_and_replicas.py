@@ -5,7 +5,7 @@ from confluent_kafka import Producer
 
 from klamm.testing import Cluster, ControlError, ControlTimeoutError
 
-pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn")]
 
 
 def test_kept_topics_and_the_end_of_an_outage():

@@ -12,7 +12,7 @@ from compat.harness.kafka_jars import ROOT
 from compat.harness.waiting import wait_until
 from klamm.testing import Cluster, ClusterError
 
-pytestmark = [pytest.mark.soak("needs a container engine"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.soak("needs a container engine"), pytest.mark.needs("java", "mvn")]
 CASES = ("metadata.describe_log_dirs", "placement.alter_replica_log_dirs", "live_configs.segment_bytes",
          "controllers.producer_id_blocks", "topics.create_partitions")  # fmt: skip
 

@@ -15,7 +15,6 @@ from klamm import __version__
 pytestmark = [
     pytest.mark.soak("downloads Spring, and builds applications"),
     pytest.mark.needs("mvn"),
-    pytest.mark.timeout(600),
 ]
 
 GRADLE_VERSION = "9.3.1"

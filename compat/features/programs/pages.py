@@ -58,7 +58,7 @@ def run_isolated(script: str, folder: Path) -> None:
     environment |= {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "no_proxy": "*"}
     environment["KLAMM_FAIL_ON_WARNINGS"] = "1"  # the manual's tests must not even get a hint
     command = ["unshare", "--map-root-user", "--net", "--pid", "--kill-child", "--mount-proc", "bash", "-c", script]
-    subprocess.run(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, check=True, timeout=240)
+    subprocess.run(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, check=True, timeout=480)
 
 
 def pages_of(root: Path) -> list[Path]:

@@ -17,7 +17,6 @@ from klamm.client.wire_client import WireClient
 from klamm.kproto.errors import INVALID_REQUEST
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     "name",
     ["klamm", pytest.param("kafka", marks=[pytest.mark.soak("starts real Kafka"), pytest.mark.needs("java", "mvn")])],

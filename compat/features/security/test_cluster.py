@@ -109,7 +109,6 @@ def read_all(client: dict[str, Any]) -> list[int]:
 
 
 @pytest.mark.needs("java", "mvn")
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("is_mixed", "kills_per_node"),
     [

@@ -39,7 +39,6 @@ def realm() -> Iterator[Any]:
 
 
 @pytest.mark.needs("java", "mvn")
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("name", ["klamm", pytest.param("kafka", marks=pytest.mark.not_in_ci("starts real Kafka"))])
 def test_topics_with_a_ticket(name: str, realm: Any, tmp_path: Path) -> None:
     target = providers.make(name, {})

@@ -13,7 +13,6 @@ from compat.harness.targets import KafkaTarget, KlammTarget, ProcessTarget
 from klamm.system.properties import escape_for_java
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("is_alone", [True, False], ids=["alone", "prefixed"])
 @pytest.mark.parametrize(
     "name",

@@ -176,7 +176,6 @@ def scenario(target: ProcessTarget, files: CertificateFiles) -> dict[str, Any]:
 
 
 @pytest.mark.needs("java", "mvn")
-@pytest.mark.timeout(600)
 def test_both_start_and_serve_alike(tmp_path: Path) -> None:
     files = certificates(tmp_path, "127.0.0.1", "admin")
     seen = []

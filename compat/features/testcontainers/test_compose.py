@@ -13,7 +13,6 @@ from compat.harness.docker_endpoint import compose_program, lasting_endpoint
 pytestmark = [
     pytest.mark.skipif(os.name != "posix", reason="the endpoint is a Unix socket"),
     pytest.mark.needs("micromamba"),
-    pytest.mark.timeout(600),
 ]
 
 SERVER = "--bootstrap-server kafka:9092"

@@ -58,7 +58,6 @@ def test_a_damaged_batch_and_a_forgotten_file_are_found(tmp_path: Path) -> None:
 
 @pytest.mark.not_in_ci("starts real Kafka")
 @pytest.mark.needs("java", "mvn")
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize(("is_klamms", "records"), [(False, 40_000), (True, 25_000)], ids=["Kafka's", "klamm's"])
 def test_the_same_is_left(is_klamms: bool, records: int, tmp_path: Path) -> None:
     pytest.importorskip("confluent_kafka")

@@ -29,7 +29,7 @@ SEED = 1
 COPIES = 40
 NODE_CASES = 3
 
-pytestmark = [pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
+pytestmark = pytest.mark.needs("java", "mvn")
 
 
 @pytest.mark.not_in_ci("starts real Kafka")

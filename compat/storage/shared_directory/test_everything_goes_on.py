@@ -12,7 +12,7 @@ from compat.storage.reading import Reading, differences, read_all
 from compat.storage.shared_directory.clients import SETTINGS, TOPICS, advance_all, all_clients, begin_all
 from compat.storage.shared_directory.transactions import EXPIRING
 
-pytestmark = [pytest.mark.not_in_ci("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.not_in_ci("starts real Kafka"), pytest.mark.needs("java", "mvn")]
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from compat.clients.java.tools import Tools
 from compat.storage.shared_directory.scenario import Scenario, Turn
 from compat.storage.shared_directory.validity import check
 
-pytestmark = [pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
+pytestmark = pytest.mark.needs("java", "mvn")
 
 
 def _good(scenario: Scenario) -> None:

@@ -22,7 +22,7 @@ from klamm.client.offsets import EARLIEST, LATEST
 from klamm.client.topics import delete_records
 from klamm.kproto import records
 
-pytestmark = [pytest.mark.not_in_ci("starts real Kafka"), pytest.mark.needs("java", "mvn"), pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.not_in_ci("starts real Kafka"), pytest.mark.needs("java", "mvn")]
 
 SMALL = {"internal.segment.bytes": "3000", "index.interval.bytes": "500", "retention.ms": "-1"}
 RETENTION_MS, RETENTION_BYTES = 3_600_000, 6000

@@ -47,7 +47,6 @@ def test_klamm_responds_like_kafka(servers: Servers, kind: str) -> None:
 
 
 @pytest.mark.soak("restarts real Kafka")
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("kind", KINDS)
 def test_klamm_responds_like_kafka_across_restarts(kind: str) -> None:
     seeds = SEEDS_WITH_RESTARTS[kind]
