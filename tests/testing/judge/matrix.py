@@ -44,6 +44,8 @@ class Scene(NamedTuple):
         """Wait as the guide does. It names the topic if the test has not written the input with `produce`."""
         topic = None if self.cell.input.startswith("produce") else "orders"
         is_endless = self.cell.bug in ("ends", "reads another topic")
+        if self.cell.bug == "reads another topic":  # so that the timeout can name the cause
+            self.cluster.wait(group="billing", timeout=60)
         self.cluster.wait(group="billing", lag=0, topic=topic, timeout=NEVER_S if is_endless else 60)
 
     def expect(self, topic, records, **arguments):
