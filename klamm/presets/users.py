@@ -106,7 +106,10 @@ async def replace_bitnami_password(broker: Broker, configured: Mapping[tuple[str
         try:
             await set_passwords(broker, passwords, outdated, mechanism)
         except errors.KafkaError as error:
-            way_out = "With ACLs, grant this node Alter on the cluster, or add it to the controllers' super.users"
+            way_out = (
+                "With ACLs, grant this node's principal Alter on the cluster,"
+                " or add that principal to super.users on the controllers and restart them"
+            )
             problem = f"a {name} user still has the default password of Bitnami's image, because {error.message}"
             raise errors.KafkaError(error.code, f"{problem.rstrip('.')}. {way_out}") from None
         message = "%s: the default password of %s is removed, and %s got the password in the variables"

@@ -245,7 +245,7 @@ def _add_scram_users(image: ImageSettings, mechanism: str, users: Mapping[str, s
     for user, password in users.items():
         if image.scram_users.get((mechanism, user), password) != password:
             image.warnings.append(
-                f"{user} has two passwords, but {mechanism} stores only one:"
+                f"{user} has two passwords, but {mechanism} stores only that of the last listener:"
                 " give the nodes other names in KAFKA_INTER_BROKER_USER and KAFKA_CONTROLLER_USER"
             )
         image.scram_users[mechanism, user] = password
