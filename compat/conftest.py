@@ -25,7 +25,7 @@ from compat.harness.targets import KafkaTarget, KlammTarget, Target  # noqa: E40
 from compat.kit.guard.gate import NOT_CONFINED, gated  # noqa: E402
 
 _KINDS: dict[str, Callable[[], KlammTarget | KafkaTarget]] = {"klamm": KlammTarget, "kafka": KafkaTarget}
-_TIMEOUT_S = 600
+_TIMEOUT_S = 600  # only against hangs, and longer than in tests/, because many of these tests start JVMs
 # The directories of brokers that served a failed test. They are kept for debugging.
 _kept = pytest.StashKey[set[Path]]()
 
