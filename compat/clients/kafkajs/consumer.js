@@ -35,7 +35,7 @@ class Consumer {
       ...tuned({ heartbeatInterval: HEARTBEAT_MS, sessionTimeout: 10_000, maxWaitTimeInMs: 100 }),
       allowAutoTopicCreation: false,
     })
-    const { GROUP_JOIN, REBALANCING } = this.client.events
+    const { CRASH, GROUP_JOIN, REBALANCING } = this.client.events
     this.client.on(GROUP_JOIN, ({ payload }) => {
       this.partitions = payload.memberAssignment[topic] ?? []
       this.positions.clear()
@@ -43,9 +43,17 @@ class Consumer {
     this.client.on(REBALANCING, () => {
       this.partitions = []
     })
+    // kafkajs gives up if its only broker goes away while it looks for the coordinator, as in a clean stop.
+    this.client.on(CRASH, async ({ payload: { error, restart } }) => {
+      if (!restart && !this.closing && error.message === 'Failed to find group coordinator') await this.run()
+    })
     await this.client.connect()
     await this.client.subscribe({ topics: [topic], fromBeginning: true })
-    await this.client.run({
+    await this.run()
+  }
+
+  run() {
+    return this.client.run({
       autoCommit: false,
       eachBatchAutoResolve: false,
       partitionsConsumedConcurrently: 16,
