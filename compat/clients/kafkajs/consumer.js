@@ -16,6 +16,7 @@ class Consumer {
     this.group = group
     this.client = null
     this.closing = false
+    this.hasJoined = false
     this.partitions = []
     this.positions = new Map()
     this.waiting = []
@@ -39,13 +40,16 @@ class Consumer {
     this.client.on(GROUP_JOIN, ({ payload }) => {
       this.partitions = payload.memberAssignment[topic] ?? []
       this.positions.clear()
+      this.hasJoined = true
     })
     this.client.on(REBALANCING, () => {
       this.partitions = []
     })
     // kafkajs gives up if its only broker goes away while it looks for the coordinator, as in a clean stop.
     this.client.on(CRASH, async ({ payload: { error, restart } }) => {
-      if (!restart && !this.closing && error.message === 'Failed to find group coordinator') await this.run()
+      if (restart || this.closing || !this.hasJoined || error.message !== 'Failed to find group coordinator') return
+      this.hasJoined = false
+      await this.run()
     })
     await this.client.connect()
     await this.client.subscribe({ topics: [topic], fromBeginning: true })
