@@ -115,6 +115,10 @@ def test_leader_epochs_do_not_go_back_when_a_restore_changes_the_id_of_a_topic()
     assert failing("resets", [100059]) == ""
 
 
+def test_leader_epochs_do_not_go_back_when_the_controller_changes_during_a_reset() -> None:
+    assert failing("resets", [27080005]) == ""
+
+
 class SnapshotAfterAStall(resets.ResetWorld):
     """The only controller stalls, and then fences all brokers, so that the transaction coordinator moves."""
 

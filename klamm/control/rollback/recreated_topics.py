@@ -86,21 +86,30 @@ def _keep_epochs(context: NodeContext, highest: Mapping[str, int]) -> None:
 
 
 class _EpochRaiser:
-    """On the active controller, raises the leader epochs of a recreated topic above those of the deleted one."""
+    """On the active controller, raises the leader epochs of a recreated topic above those of the deleted one.
+
+    Every node keeps the task until the new epochs are committed, because it may become the active controller first.
+    """
 
     def __init__(self, broker: Broker) -> None:
         self._broker = broker
         self.highest: dict[str, int] = {}
+        self._pending: dict[bytes, int] = {}
         broker.metadata.add_publisher(self._publish)
 
     def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
-        if delta.topics is None:
-            return
-        for topic_id in delta.topics.changed_topics.keys() & image.topics.by_id.keys():
-            name = image.topics.by_id[topic_id].name
-            is_new = topic_id not in delta.image.topics.by_id
-            if is_new and name in self.highest:
-                self._broker.runtime.steps.queue(partial(self._raise, topic_id, self.highest.pop(name)))
+        if delta.topics is not None:
+            for topic_id in delta.topics.changed_topics.keys() & image.topics.by_id.keys():
+                name = image.topics.by_id[topic_id].name
+                is_new = topic_id not in delta.image.topics.by_id
+                if is_new and name in self.highest:
+                    self._pending[topic_id] = self.highest.pop(name)
+        for topic_id, highest in list(self._pending.items()):
+            topic = image.topics.by_id.get(topic_id)
+            if topic is None or all(row.leader_epoch > highest for row in topic.partitions.values()):
+                del self._pending[topic_id]
+            else:
+                self._broker.runtime.steps.queue(partial(self._raise, topic_id, highest))
 
     def _raise(self, topic_id: bytes, highest: int) -> None:
         active = self._broker.metadata.active
