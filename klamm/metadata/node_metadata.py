@@ -92,6 +92,7 @@ class MetadataNode:
         self._epoch_start: int | None = None
         self._failure_listener: Callable[[str], None] = lambda reason: _logger.critical("%s", reason)
         self._leader_listeners: list[Callable[[], None]] = []
+        self._active_listeners: list[Callable[[], None]] = []
         self.is_caught_up = False
         """Whether this node has reached its leader's high watermark at least once."""
         self._moved: asyncio.Future[None] | None = None
@@ -263,6 +264,10 @@ class MetadataNode:
         """Call `listener` when the quorum's leader or this node's role changes."""
         self._leader_listeners.append(listener)
 
+    def on_active(self, listener: Callable[[], None]) -> None:
+        """Call `listener` when this node has become the active controller, which can be later than `on_leader`."""
+        self._active_listeners.append(listener)
+
     def on_failure(self, listener: Callable[[str], None]) -> None:
         """Call `listener(reason)` when this node must stop."""
         self._failure_listener = listener
@@ -363,6 +368,8 @@ class MetadataNode:
             if self._activated is not None:
                 self._activated.resolve(error)
             return
+        for listener in self._active_listeners:
+            listener()
         if self._activated is None:
             return
         if started is None:

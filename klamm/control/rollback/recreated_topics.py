@@ -88,7 +88,7 @@ def _keep_epochs(context: NodeContext, highest: Mapping[str, int]) -> None:
 class _EpochRaiser:
     """On the active controller, raises the leader epochs of a recreated topic above those of the deleted one.
 
-    Every node keeps the task until the new epochs are committed, because it may become the active controller first.
+    Each node that took part in the reset keeps the task until it is committed, in case the active controller changes.
     """
 
     def __init__(self, broker: Broker) -> None:
@@ -96,6 +96,7 @@ class _EpochRaiser:
         self.highest: dict[str, int] = {}
         self._pending: dict[bytes, int] = {}
         broker.metadata.add_publisher(self._publish)
+        broker.metadata.on_active(self._raise_pending)
 
     def _publish(self, delta: MetadataDelta, image: MetadataImage) -> None:
         if delta.topics is not None:
@@ -104,8 +105,11 @@ class _EpochRaiser:
                 is_new = topic_id not in delta.image.topics.by_id
                 if is_new and name in self.highest:
                     self._pending[topic_id] = self.highest.pop(name)
+        self._raise_pending()
+
+    def _raise_pending(self) -> None:
         for topic_id, highest in list(self._pending.items()):
-            topic = image.topics.by_id.get(topic_id)
+            topic = self._broker.metadata.image.topics.by_id.get(topic_id)
             if topic is None or all(row.leader_epoch > highest for row in topic.partitions.values()):
                 del self._pending[topic_id]
             else:
