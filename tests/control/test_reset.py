@@ -20,6 +20,7 @@ from confluent_kafka.admin import (
     AlterConfigOpType,
     ConfigEntry,
     ConfigResource,
+    NewTopic,
     ResourcePatternType,
     ResourceType,
     ScramCredentialInfo,
@@ -32,6 +33,7 @@ from compat.harness.waiting import wait_until
 from klamm.client import quotas, topics
 from klamm.client.blocking import Client
 from klamm.control.call import ControlCall
+from klamm.control.rollback.recreated_topics import _EpochRaiser
 from klamm.control.rollback.reset import _await_assignments
 from klamm.kproto.errors import MEMBER_ID_REQUIRED, OUT_OF_ORDER_SEQUENCE_NUMBER
 from klamm.kproto.formats.metadata_records import RegisterBrokerRecord
@@ -172,6 +174,29 @@ def test_leader_epochs_go_on_for_a_producer_that_knows_them():
             before = epoch()
             cluster.reset()
             wait_until(lambda: epoch() > before)  # noqa: B023
+
+
+def test_the_epochs_of_topics_that_one_request_recreates_are_raised_together():
+    new_topics = [NewTopic(f"t{number}", 1) for number in range(30)]
+    with Cluster(config=FEW) as cluster:
+
+        def epochs():
+            with WireClient(cluster.bootstrap_servers) as wire:
+                listed = wire.ask(MetadataRequest(topics=None), 12, MetadataResponse).topics
+            return [topic.partitions[0].leader_epoch for topic in listed if not topic.is_internal]
+
+        def create():
+            admin = AdminClient({"bootstrap.servers": cluster.bootstrap_servers})
+            done(admin.create_topics(new_topics))
+
+        create()
+        cluster.nodes[1].restart()
+        before = max(epochs())
+        cluster.reset()
+        with mock.patch.object(_EpochRaiser, "_raise", autospec=True, side_effect=_EpochRaiser._raise) as step:
+            create()
+            wait_until(lambda: sum(epoch > before for epoch in epochs()) == 30)
+        assert step.call_count < 30  # usually 1, but an unrelated metadata change adds a step
 
 
 def test_groups_go_and_an_open_transaction_is_aborted():

@@ -112,23 +112,24 @@ class _EpochRaiser:
             topic = self._broker.metadata.image.topics.by_id.get(topic_id)
             if topic is None or all(row.leader_epoch > highest for row in topic.partitions.values()):
                 del self._pending[topic_id]
-            else:
-                self._broker.runtime.steps.queue(partial(self._raise, topic_id, highest))
+        if self._pending:
+            self._broker.runtime.steps.queue(self._raise)
 
-    def _raise(self, topic_id: bytes, highest: int) -> None:
+    def _raise(self) -> None:
         active = self._broker.metadata.active
         if active is None:
             return
 
         def command() -> Decision[None, Any]:
-            topic = active.controller.state().topics.by_id.get(topic_id)
-            if topic is None:
-                return Decision(None)
+            topics = active.controller.state().topics.by_id
             records = []
-            for index, row in topic.partitions.items():
-                if row.leader_epoch <= highest:
-                    raised = row._replace(leader_epoch=highest + 1, partition_epoch=row.partition_epoch + 1)
-                    records.append(raised.to_record(topic_id, index))
+            for topic_id, highest in self._pending.items():
+                if topic_id not in topics:
+                    continue
+                for index, row in topics[topic_id].partitions.items():
+                    if row.leader_epoch <= highest:
+                        raised = row._replace(leader_epoch=highest + 1, partition_epoch=row.partition_epoch + 1)
+                        records.append(raised.to_record(topic_id, index))
             return Decision(None, records, is_atomic=False)
 
         with contextlib.suppress(KafkaError):
