@@ -47,10 +47,8 @@ LIBRDKAFKA = {"socket.timeout.ms": 2500}
 KAFKA_PYTHON = {"request_timeout_ms": 2500}
 
 
-class _Load:
+class Load:
     """The clients of `TOPIC` and their ledger. A subclass creates the topic and the clients."""
-
-    timeout_s = TIMEOUT_S
 
     def __init__(self, bootstrap: str) -> None:
         self.ledger = RecoveryLedger(PARTITIONS)
@@ -96,10 +94,10 @@ class _Load:
         return {group.name: self.ledger.commits(group.name) for group in self.groups}
 
     def _wait_for(self, condition: Callable[[], bool], what: str) -> None:
-        wait_until(condition, lambda: f"{what}; violations: {self.violations}", timeout_s=self.timeout_s)
+        wait_until(condition, lambda: f"{what}; violations: {self.violations}", timeout_s=TIMEOUT_S)
 
 
-class BrokerLoad(_Load):
+class BrokerLoad(Load):
     """The load of a single broker, with a group of each library."""
 
     def __init__(
@@ -147,7 +145,7 @@ Joining = Callable[[Ledger, str, str], Worker]
 """Creates the only member of a group from a ledger, bootstrap servers and a topic."""
 
 
-class ClusterLoad(_Load):
+class ClusterLoad(Load):
     """The load of three brokers or more, with probes that measure when partitions accept writes."""
 
     def __init__(self, cluster: ClusterTarget, rate: int, groups: Sequence[Joining] = ()) -> None:

@@ -135,7 +135,11 @@ class KafkaPythonProducer(_Producer):
 
     def abandon(self) -> None:
         super().abandon()
-        self._producer._sender.force_close()  # `close` raises before it gets there, if records are pending
+        # `close`, which the destructor also calls, raises if records are pending. The sender must fail them first.
+        sender = self._producer._sender
+        sender.force_close()
+        sender.join(CLOSE_TIMEOUT_S)
+        self._producer.close(CLOSE_TIMEOUT_S)
 
     def finish(self) -> None:
         self._producer.flush(timeout=CLOSE_TIMEOUT_S)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import atexit
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, cast
 
@@ -12,12 +12,14 @@ import pytest
 
 from compat.chaos.cluster_kill.__main__ import KILL, PAUSE, run
 from compat.chaos.command import cluster_of
-from compat.chaos.load import TOPIC, ClusterLoad
+from compat.chaos.forgetting import LossyLoad
+from compat.chaos.load import ClusterLoad
 from compat.chaos.loop import spread
 from compat.chaos.read_back import replica_differences
 from compat.chaos.recovery_ledger import RecoveryLedger
 from compat.harness.cluster import ClusterTarget
 from compat.harness.cluster_view import Partition, View
+from compat.history.anomalies import Kind
 from klamm.kproto.record_encoding import Record
 from klamm.kproto.records import build_batch
 
@@ -125,39 +127,29 @@ def test_three_faults(cluster: ClusterTarget) -> None:
     assert totals["times"]["writable after SIGKILL"]["count"] + totals["times"]["writable after SIGSTOP"]["count"] == 3
 
 
-class _LoadUntilViolation(ClusterLoad):
-    """Gives up at the first violation, instead of waiting for producers that cannot go on."""
-
-    def _wait_for(self, condition: Callable[[], bool], what: str) -> None:
-        super()._wait_for(lambda: condition() or bool(self.violations), what)
-        if self.violations:
-            raise TimeoutError(what)
+class _Load(LossyLoad, ClusterLoad):
+    pass
 
 
 def test_what_all_replicas_have_forgotten_is_found(cluster: ClusterTarget) -> None:
-    """All nodes die with the node that is killed, and all come back without the newer half of one partition."""
-    load = _LoadUntilViolation(cluster, rate=1000)
-    load.timeout_s = 20
+    """All nodes die with the node that is killed, and all come back without the newest records of one partition."""
+    load = _Load(cluster, rate=1000)
     forgetful: Any = cluster.nodes
 
     def kill_all() -> None:
         for node in cluster.nodes.values():
             type(node).kill(node)
-            path = node.log_dirs[0] / f"{TOPIC}-0" / "00000000000000000000.log"
-            data = path.read_bytes()
-            path.write_bytes(data[: len(data) // 2])
+        load.forget(node.log_dirs[0] for node in cluster.brokers)
 
     for node in forgetful.values():
         node.kill = kill_all
         node.start = cluster.start
     try:
-        run(load, 1, seed=1, faults=(KILL,))
-    except TimeoutError:
-        pass  # producers may wait for ever for records that the cluster has forgotten
+        totals = run(load, 1, seed=1, faults=(KILL,))
     finally:
         for node in forgetful.values():
             del node.kill, node.start
         atexit.unregister(kill_all)
-        violations = list(load.violations)
         load.abandon()  # or its clients would use CPU time during all later tests
-    assert violations
+    assert totals["per_round"][0]["read"] > 0
+    assert load.ledger.anomaly_counts[Kind.LOST_WRITE]

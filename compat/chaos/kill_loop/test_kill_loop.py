@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
+from compat.chaos.forgetting import LossyLoad
 from compat.chaos.kill_loop.__main__ import run
-from compat.chaos.load import TOPIC, BrokerLoad
+from compat.chaos.load import BrokerLoad
 from compat.chaos.read_back import ReadBack
-from compat.chaos.workers import LibrdkafkaGroup, LibrdkafkaProducer
+from compat.chaos.workers import KafkaPythonProducer, LibrdkafkaGroup, LibrdkafkaProducer
 from compat.harness.targets import Target
+from compat.history.anomalies import Kind
 from compat.history.checker import Checker
 from compat.history.ledger import Ledger, make_value
 from klamm.testing import Cluster
@@ -28,6 +28,19 @@ def test_librdkafka_can_acknowledge_a_record_without_its_offset() -> None:
         assert len(cluster.requests("Produce")) == 2, "the first batch was not retried"
         ReadBack(cluster.bootstrap_servers, "t", ledger).read_all()
     assert (ledger.acknowledged, ledger.violations) == (6, [])
+
+
+def test_an_abandoned_producer_is_closed_although_a_record_is_pending() -> None:
+    ledger = Ledger(1)
+    with Cluster(topics=["t:1"]) as cluster, cluster.fault("hold", api="Produce") as held:
+        producer = KafkaPythonProducer(ledger, cluster.bootstrap_servers, "t", 1)
+        producer.send(0, ledger.send(producer.name))
+        cluster.wait(fault=held)
+        producer.abandon()
+        assert producer._producer._closed
+        assert not producer._producer._sender.is_alive()
+    (violation,) = ledger.violations
+    assert violation.startswith("kafka-python: record 0 was given up")
 
 
 def test_a_gap_in_the_offsets_is_found() -> None:
@@ -55,28 +68,29 @@ def test_three_kills(fresh_target: Target) -> None:
     assert totals["acknowledged"] == totals["sent"] > 1500
 
 
-class _Forgetful:
-    """A broker whose disk loses the newest records of one partition whenever it is killed."""
+class _Load(LossyLoad, BrokerLoad):
+    pass
 
-    def __init__(self, target: Target, data_dir: Path) -> None:
+
+class _Forgetful:
+    """A broker whose disk loses the newest records of one partition when it is killed."""
+
+    def __init__(self, target: Target, load: _Load) -> None:
         self._target = target
-        self._log = data_dir / f"{TOPIC}-0" / "00000000000000000000.log"
+        self._load = load
         self.bootstrap = target.bootstrap
         self.start = target.start
 
     def kill(self) -> None:
         self._target.kill()
-        data = self._log.read_bytes()
-        self._log.write_bytes(data[: len(data) // 2])
+        self._load.forget([self._target.data_dir])
 
 
-def test_a_log_cut_in_half_is_found(fresh_target: Target) -> None:
-    load = BrokerLoad(fresh_target.bootstrap, rate=2000)
+def test_a_truncated_log_is_found(fresh_target: Target) -> None:
+    load = _Load(fresh_target.bootstrap, rate=2000)
     try:
-        run(_Forgetful(fresh_target, fresh_target.data_dir), load, 1, seed=1)
-    except TimeoutError:
-        pass  # producers may wait for ever for records that the broker has forgotten
+        totals = run(_Forgetful(fresh_target, load), load, 1, seed=1)
     finally:
-        violations = list(load.violations)
         load.abandon()  # or its clients would use CPU time during all later tests
-    assert violations
+    assert totals["per_round"][0]["read"] > 0
+    assert load.ledger.anomaly_counts[Kind.LOST_WRITE]
