@@ -33,5 +33,5 @@ class LossyLoad(Load):
         return {}
 
     def _wait_for(self, condition: Callable[[], bool], what: str) -> None:
-        if not self.ledger.marked:  # the fault has not struck yet
+        if not self.ledger.marked:  # the fault has not been injected yet
             super()._wait_for(condition, what)

@@ -84,7 +84,10 @@ class ReadBack:
         self, consumer: confluent_kafka.Consumer, checker: Checker, last_offsets: dict[int, int]
     ) -> Iterator[list[tuple[int, int, bytes | None]]]:
         deadline = time.monotonic() + TIMEOUT_S
-        while any(checker.positions[p] <= last for p, last in last_offsets.items()) and time.monotonic() < deadline:
+        while time.monotonic() < deadline:
+            behind = {partition for partition, last in last_offsets.items() if checker.positions[partition] <= last}
+            if not behind:
+                return
             batch = []
             for message in consumer.consume(5_000, timeout=0.2):
                 partition, offset, error = message.partition(), message.offset(), message.error()
@@ -94,8 +97,9 @@ class ReadBack:
                     return
                 if error is None and partition is not None and offset is not None:
                     batch.append((partition, offset, message.value()))
-            if batch:
-                deadline = time.monotonic() + TIMEOUT_S  # a long log takes its time; only silence is an end
+            # A long log takes its time. Other partitions do not count: they may grow for ever after a loss.
+            if any(partition in behind for partition, _, _ in batch):
+                deadline = time.monotonic() + TIMEOUT_S
             yield batch
 
     def _consumer(self, group: str) -> confluent_kafka.Consumer:

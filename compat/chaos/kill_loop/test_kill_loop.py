@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from compat.chaos.forgetting import LossyLoad
 from compat.chaos.kill_loop.__main__ import run
 from compat.chaos.load import BrokerLoad
@@ -48,6 +50,25 @@ def test_a_gap_in_the_offsets_is_found() -> None:
     log = [(0, offset, make_value("p", ledger.send("p"))) for offset in (0, 5)]
     ReadBack("", "t", ledger).check_batch(Checker(ledger, "the reader"), log)
     assert ledger.violations == ["partition 0: offset 5 was read after 0"]
+
+
+class _SkipsPartitionZero(LibrdkafkaProducer):
+    def send(self, partition: int, number: int) -> None:
+        super().send(1, number)
+
+
+def test_a_loss_is_found_while_another_partition_grows(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("compat.chaos.read_back.TIMEOUT_S", 1)
+    ledger = Ledger(2)
+    ledger.acknowledge("p", ledger.send("p"), 0, 0)
+    with Cluster(topics=["t:2"]) as cluster:
+        producer = _SkipsPartitionZero(ledger, cluster.bootstrap_servers, "t", 100)
+        producer.start()
+        try:
+            ReadBack(cluster.bootstrap_servers, "t", ledger).read_on(Checker(ledger, "the reader"))
+        finally:
+            producer.stop()
+    assert "without record 0 of p" in ledger.violations[0]
 
 
 def test_a_group_that_is_sent_back_is_found() -> None:
