@@ -49,15 +49,12 @@ class Consumer {
     this.client.on(CRASH, async ({ payload: { error, restart } }) => {
       if (restart || this.closing || !this.hasJoined || error.message !== 'Failed to find group coordinator') return
       this.hasJoined = false
-      await this.run()
+      // This makes a new client. In the old one, the end of a closed socket can fail the requests of its successor.
+      await this.subscribe(topic)
     })
     await this.client.connect()
     await this.client.subscribe({ topics: [topic], fromBeginning: true })
-    await this.run()
-  }
-
-  run() {
-    return this.client.run({
+    await this.client.run({
       autoCommit: false,
       eachBatchAutoResolve: false,
       partitionsConsumedConcurrently: 16,
