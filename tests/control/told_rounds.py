@@ -319,7 +319,12 @@ class Rounds:
 @contextmanager
 def started_rounds(seed, *, delay_ms=0, **options):
     """Start three brokers, whose followers are `delay_ms` slow."""
-    config = {"replica.lag.time.max.ms": 60_000, "auto.create.topics.enable": False}
+    config = {
+        "auto.create.topics.enable": False,
+        # No node fails in these rounds, so a stall of a busy machine must not count as a failure.
+        "replica.lag.time.max.ms": 60_000,
+        "broker.session.timeout.ms": 60_000,
+    }
     with (
         Cluster(brokers=3, topics=[f"{TOPIC}:3:3"], config=config, **options) as cluster,
         closing(Consumer(cluster.client_config | {"group.id": GROUP, "log_level": 0})) as consumer,
