@@ -49,17 +49,29 @@ class Consumer {
     this.client.on(CRASH, async ({ payload: { error, restart } }) => {
       if (restart || this.closing || !this.hasJoined || error.message !== 'Failed to find group coordinator') return
       this.hasJoined = false
-      // This makes a new client. In the old one, the end of a closed socket can fail the requests of its successor.
-      await this.subscribe(topic)
+      await this.replace()
     })
     await this.client.connect()
     await this.client.subscribe({ topics: [topic], fromBeginning: true })
+    if (this.closing) return this.client.disconnect()
     await this.client.run({
       autoCommit: false,
       eachBatchAutoResolve: false,
       partitionsConsumedConcurrently: 16,
       eachBatch: (batch) => this.offer(batch),
     })
+  }
+
+  /** Go on with a new client. In the old one, the end of a closed socket can fail the next connection's requests. */
+  async replace() {
+    while (!this.closing) {
+      try {
+        return await this.subscribe(this.topic)
+      } catch (error) {
+        // kafkajs itself restarts a consumer for as long as the broker is down.
+        if (![error, error.cause].some((each) => each?.name === 'KafkaJSNumberOfRetriesExceeded')) throw error
+      }
+    }
   }
 
   async offer({ batch, resolveOffset, heartbeat, isRunning, isStale }) {
