@@ -7,6 +7,7 @@ const { setTimeout: sleep } = require('node:timers/promises')
 const { toText, tuned } = require('./drive')
 
 const HEARTBEAT_MS = 300
+const RETRY_MS = 100
 const SETTLE_MS = 20_000
 const UNSETTLED = new Set(['NOT_COORDINATOR_FOR_GROUP', 'GROUP_LOAD_IN_PROGRESS', 'GROUP_COORDINATOR_NOT_AVAILABLE'])
 
@@ -15,6 +16,7 @@ class Consumer {
     this.kafka = kafka
     this.group = group
     this.client = null
+    this.replacing = null
     this.closing = false
     this.hasJoined = false
     this.partitions = []
@@ -49,11 +51,11 @@ class Consumer {
     this.client.on(CRASH, async ({ payload: { error, restart } }) => {
       if (restart || this.closing || !this.hasJoined || error.message !== 'Failed to find group coordinator') return
       this.hasJoined = false
-      await this.replace()
+      this.replacing = this.replace()
+      await this.replacing
     })
     await this.client.connect()
     await this.client.subscribe({ topics: [topic], fromBeginning: true })
-    if (this.closing) return this.client.disconnect()
     await this.client.run({
       autoCommit: false,
       eachBatchAutoResolve: false,
@@ -68,8 +70,10 @@ class Consumer {
       try {
         return await this.subscribe(this.topic)
       } catch (error) {
+        await this.client.disconnect()
         // kafkajs itself restarts a consumer for as long as the broker is down.
-        if (![error, error.cause].some((each) => each?.name === 'KafkaJSNumberOfRetriesExceeded')) throw error
+        if (!error.retriable && error.name !== 'KafkaJSNumberOfRetriesExceeded') throw error
+        await sleep(RETRY_MS)
       }
     }
   }
@@ -164,6 +168,7 @@ class Consumer {
   async close() {
     this.closing = true
     for (const { wake } of this.waiting) wake?.()
+    await this.replacing // a client that is disconnected while it joins would join again
     await this.client?.disconnect()
   }
 }
