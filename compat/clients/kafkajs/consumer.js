@@ -16,7 +16,7 @@ class Consumer {
     this.kafka = kafka
     this.group = group
     this.client = null
-    this.replacing = null
+    this.joining = null
     this.closing = false
     this.hasJoined = false
     this.partitions = []
@@ -51,17 +51,18 @@ class Consumer {
     this.client.on(CRASH, async ({ payload: { error, restart } }) => {
       if (restart || this.closing || !this.hasJoined || error.message !== 'Failed to find group coordinator') return
       this.hasJoined = false
-      this.replacing = this.replace()
-      await this.replacing
+      await this.replace()
     })
     await this.client.connect()
     await this.client.subscribe({ topics: [topic], fromBeginning: true })
-    await this.client.run({
+    if (this.closing) return this.client.disconnect()
+    this.joining = this.client.run({
       autoCommit: false,
       eachBatchAutoResolve: false,
       partitionsConsumedConcurrently: 16,
       eachBatch: (batch) => this.offer(batch),
     })
+    await this.joining
   }
 
   /** Go on with a new client. In the old one, the end of a closed socket can fail the next connection's requests. */
@@ -168,7 +169,7 @@ class Consumer {
   async close() {
     this.closing = true
     for (const { wake } of this.waiting) wake?.()
-    await this.replacing // a client that is disconnected while it joins would join again
+    await this.joining // a client that is disconnected while it joins would join again
     await this.client?.disconnect()
   }
 }

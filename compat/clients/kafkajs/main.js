@@ -7,6 +7,8 @@ const { serve, tuned } = require('./drive')
 const { Producer } = require('./producer')
 require('./codecs')
 
+const RETRIES = Number(process.env.KLAMM_COMPAT_RETRIES ?? 200)
+
 const connect = (bootstrap) =>
   new Kafka({
     clientId: 'compat-kafkajs',
@@ -16,8 +18,8 @@ const connect = (bootstrap) =>
       () =>
       ({ namespace, log: { message, ...more } }) =>
         process.stderr.write(`${namespace}: ${message} ${JSON.stringify(more)}\n`),
-    // Retries outlast a restart of the broker.
-    ...tuned({ retry: { initialRetryTime: 100, maxRetryTime: 500, retries: 200 } }),
+    // Retries outlast a restart of the broker. A client cannot recover from a timeout of its ApiVersions request.
+    ...tuned({ connectionTimeout: 10_000, retry: { initialRetryTime: 100, maxRetryTime: 500, retries: RETRIES } }),
   })
 
 const producers = new Map()

@@ -19,7 +19,7 @@ def crash(cluster):
     ("api", "times"), [("Metadata", 1), ("ApiVersions", 7)], ids=["lost connection", "retries used up"]
 )
 def test_the_consumer_continues_after_it_has_found_no_coordinator(monkeypatch, api, times):
-    monkeypatch.setenv("KLAMM_COMPAT_DEFAULTS", "1")  # five retries
+    monkeypatch.setenv("KLAMM_COMPAT_RETRIES", "5")
     with Cluster(topics=["orders"]) as cluster, opened() as client:
         consumer = client.consumer(cluster.bootstrap_servers, group="billing")
         consumer.subscribe("orders")
