@@ -9,7 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple, TypeVar
 
+from compat.harness.waiting import wait_until
 from klamm.kproto.errors import ProtocolError
+from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
 from klamm.kproto.messages.metadata import MetadataRequest, MetadataResponse
 from klamm.kproto.schema import Message
@@ -18,6 +20,7 @@ from klamm.testing.wire import WireClient
 R = TypeVar("R", bound=Message)
 
 ANSWER_TIMEOUT_S = 1.0
+_API_VERSIONS_VERSION = 3
 _METADATA_VERSION = 12
 _QUORUM_VERSION = 1
 
@@ -75,10 +78,32 @@ def view(addresses: Sequence[str], topics: Sequence[str] | None = None, timeout_
 
 def active_controller(addresses: Sequence[str]) -> int | None:
     """Return the id of the quorum's leader, or None if no node reports one."""
+    quorum = _quorum(addresses)
+    return None if quorum is None or quorum.leader_id < 0 else quorum.leader_id
+
+
+def await_metadata(addresses: Sequence[str], timeout_s: float) -> None:
+    """Wait until each of these brokers has applied all metadata changes that the quorum has committed so far.
+
+    A change is acknowledged once it is committed, so a broker can still respond with the old state after that.
+    """
+    end = wait_until(lambda: _quorum(addresses), "the quorum has a leader", timeout_s=timeout_s).high_watermark
+    behind = f"each of the brokers {', '.join(addresses)} has applied the metadata before offset {end}"
+    wait_until(lambda: all(_applied_end(address) >= end for address in addresses), behind, timeout_s=timeout_s)
+
+
+def _applied_end(address: str) -> int:
+    """Return the offset after the last metadata record that a broker has applied, or 0 if it does not respond."""
+    request = ApiVersionsRequest(client_software_name="compat", client_software_version="1.0")
+    answer = ask_any([address], request, _API_VERSIONS_VERSION, ApiVersionsResponse)
+    # A broker reports the last applied offset as the epoch of its features.
+    return 0 if answer is None else answer.finalized_features_epoch + 1
+
+
+def _quorum(addresses: Sequence[str]) -> DescribeQuorumResponse.TopicData.PartitionData | None:
     topic = DescribeQuorumRequest.TopicData
     row = topic(topic_name="__cluster_metadata", partitions=[topic.PartitionData(partition_index=0)])
     answer = ask_any(addresses, DescribeQuorumRequest(topics=[row]), _QUORUM_VERSION, DescribeQuorumResponse)
     if answer is None or answer.error_code or answer.topics[0].partitions[0].error_code:
         return None
-    leader_id: int = answer.topics[0].partitions[0].leader_id
-    return None if leader_id < 0 else leader_id
+    return answer.topics[0].partitions[0]

@@ -1,8 +1,9 @@
 """Runs Kafka's tools against a klamm or Kafka cluster, and collects the output of each scenario step.
 
-A step that waits for the cluster is repeated until its output shows the awaited state, and only the last attempt
-counts. A read-only step is also repeated while its output differs from Kafka's recording, because metadata changes
-reach the brokers at different times.
+A tool can read from any broker, also before it changes something, so each step begins when all brokers have the
+committed metadata. A step that waits for the cluster is repeated until its output shows the awaited state, and only the
+last attempt counts. A read-only step is also repeated while its output differs from Kafka's recording, because a change
+can lead to further ones, as when a new replica catches up.
 """
 
 from __future__ import annotations
@@ -16,7 +17,8 @@ from typing import Any, NamedTuple
 
 from compat.clients.java.tools import TOOL_TIMEOUT_S, Run, Tools
 from compat.clusters.cluster_tools.normalizing import Names, normalize
-from compat.harness.cluster import ClusterTarget
+from compat.harness.cluster import ClusterTarget, NodeTarget
+from compat.harness.cluster_view import await_metadata
 from compat.harness.waiting import wait_until
 
 SETTLE_TIMEOUT_S = 60.0
@@ -53,8 +55,7 @@ class Scenario:
 
     def run(self, tool: str, *arguments: object, via: str = BROKERS, timeout_s: float = TOOL_TIMEOUT_S) -> Run:
         """Run a tool on the cluster without noting it."""
-        nodes = self.cluster.brokers if via == BROKERS else self.cluster.controllers
-        running = [node for node in nodes if node.is_running and not node.has_died]
+        running = _running(self.cluster.brokers if via == BROKERS else self.cluster.controllers)
         address = (
             via,
             ",".join(node.bootstrap if via == BROKERS else node.quorum_address for node in running),
@@ -90,6 +91,7 @@ class Scenario:
                 shown + through, run.status, tuple(sorted(out)) if any_order else out, normalize(run.err, names, hide)
             )
 
+        await_metadata([node.bootstrap for node in _running(self.cluster.brokers)], SETTLE_TIMEOUT_S)
         began = time.monotonic()
         while True:
             run = self.run(tool, *arguments, via=via)
@@ -157,3 +159,7 @@ class Scenario:
         )  # fmt: skip
         if done.status != 0:
             raise RuntimeError(f"{self.cluster.name}: produced nothing: {done.out}{done.err}")
+
+
+def _running(nodes: Sequence[NodeTarget]) -> list[NodeTarget]:
+    return [node for node in nodes if node.is_running and not node.has_died]
