@@ -201,20 +201,26 @@ def test_a_server_that_goes_down_still_gets_a_report(klamm, tmp_path):
 
 
 def test_a_case_runs_while_another_waits_and_a_crash_names_its_own_case(tmp_path):
-    """The first case waits for its Fetch response until the second one has brought the server down."""
-    is_fetching, is_down = threading.Event(), threading.Event()
+    """Three cases wait for their Fetch responses until the fourth has brought the server down.
+
+    That happens at its second request, which it sends when all three wait. Any other pending request could be the cause
+    too.
+    """
+    fetches, all_wait, is_down = threading.Semaphore(0), threading.Event(), threading.Event()
 
     def spoil(key, version, frame):
         if key == apis.FETCH:
-            is_fetching.set()
+            fetches.release()
             is_down.wait(30)
-        elif key == apis.DESCRIBE_CLUSTER and is_fetching.is_set():
+        elif key == apis.DESCRIBE_CLUSTER and all_wait.is_set():
             is_down.set()
+        elif key == apis.DESCRIBE_CLUSTER and all(fetches.acquire(timeout=30) for _ in range(3)):
+            all_wait.set()
         return CLOSE if is_down.is_set() else framed(frame)
 
     with Cluster(config=STRICT) as cluster, relay(cluster, ALL, spoil) as address:
         cases = "everyday.long_poll everyday.compacted_topic everyday.acks_0 metadata.describe_cluster"
-        _, report = run(tmp_path, address, cases, "--disposable")
+        _, report = run(tmp_path, address, cases, "--disposable", "--timeout=10")
     assert [(row["id"], row["example"]["case"]) for row in report["causes"]] == [
         ("server/gone", "metadata.describe_cluster"),
         ("DescribeCluster/closed", "metadata.describe_cluster"),
