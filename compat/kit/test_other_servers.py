@@ -20,7 +20,7 @@ from compat.kit.broken_relay import (
     relay,
     run,
 )
-from compat.kit.differential.overlap import Overlap
+from compat.kit.differential.overlap import Overlap, Turns
 from compat.kit.differential.run import Run
 from compat.kit.pairs import PairSpec, running
 from klamm.kproto import apis, errors, records
@@ -203,8 +203,8 @@ def test_a_server_that_goes_down_still_gets_a_report(klamm, tmp_path):
 def test_a_case_runs_while_another_waits_and_a_crash_names_its_own_case(tmp_path):
     """Three cases wait for their Fetch responses until the fourth has brought the server down.
 
-    That happens at its second request, which it sends when all three wait. Any other pending request could be the cause
-    too.
+    That happens at its second request, which it sends when all three wait: the kit would blame any other request that
+    was pending at the crash. The timeout lets a slow machine get that far.
     """
     fetches, all_wait, is_down = threading.Semaphore(0), threading.Event(), threading.Event()
 
@@ -226,6 +226,12 @@ def test_a_case_runs_while_another_waits_and_a_crash_names_its_own_case(tmp_path
         ("DescribeCluster/closed", "metadata.describe_cluster"),
     ]
     assert "The first request without a response was DescribeCluster v" in report["causes"][0]["summary"]
+
+
+def test_a_crash_names_no_fetch_that_was_only_waiting():
+    turns = Turns()
+    with turns.take("waits", "Fetch", 11), turns.take("crashes", "DescribeCluster", 0):
+        assert [request.case for request in turns.unanswered()] == ["crashes"]
 
 
 def test_a_crash_names_no_request_whose_response_came_later():
