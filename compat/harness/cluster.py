@@ -16,11 +16,14 @@ from pathlib import Path
 from types import TracebackType
 from typing import IO, ClassVar, NamedTuple, Self
 
+from compat.harness.cluster_view import applied_end, committed_end
 from compat.harness.ports import free_port
 from compat.harness.targets import ProcessTarget, answers_api_versions
+from compat.harness.waiting import wait_until
 from klamm.engine.machine import Process
 
 CONTROLLER_ID_FIRST = 101
+_METADATA_TIMEOUT_S = 60.0
 
 
 class NodeLocation(NamedTuple):
@@ -152,6 +155,17 @@ class ClusterTarget(ABC):
         """Send SIGKILL to one node, or by default to all."""
         for node in self._chosen(None if node_id is None else [node_id]):
             node.kill()
+
+    def await_metadata(self) -> None:
+        """Wait until each running broker has applied all metadata that the quorum has committed so far.
+
+        A change is acknowledged once it is committed, so a broker can still respond with the old state after that.
+        After a change of voters, this waits for the next record, so `metadata.max.idle.interval.ms` must not be 0.
+        """
+        brokers = [node.bootstrap for node in self.brokers if node.is_running]
+        end = wait_until(lambda: committed_end(brokers), "the quorum has a leader", timeout_s=_METADATA_TIMEOUT_S)
+        what = f"all brokers have applied the metadata before offset {end}"
+        wait_until(lambda: min(map(applied_end, brokers)) >= end, what, timeout_s=_METADATA_TIMEOUT_S)
 
     def remove(self) -> None:
         """Kill all nodes, and delete the cluster's directory if the cluster created it."""

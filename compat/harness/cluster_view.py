@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple, TypeVar
 
-from compat.harness.waiting import wait_until
 from klamm.kproto.errors import ProtocolError
 from klamm.kproto.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
 from klamm.kproto.messages.describe_quorum import DescribeQuorumRequest, DescribeQuorumResponse
@@ -82,17 +81,13 @@ def active_controller(addresses: Sequence[str]) -> int | None:
     return None if quorum is None or quorum.leader_id < 0 else quorum.leader_id
 
 
-def await_metadata(addresses: Sequence[str], timeout_s: float) -> None:
-    """Wait until each of these brokers has applied all metadata changes that the quorum has committed so far.
-
-    A change is acknowledged once it is committed, so a broker can still respond with the old state after that.
-    """
-    end = wait_until(lambda: _quorum(addresses), "the quorum has a leader", timeout_s=timeout_s).high_watermark
-    behind = f"each of the brokers {', '.join(addresses)} has applied the metadata before offset {end}"
-    wait_until(lambda: all(_applied_end(address) >= end for address in addresses), behind, timeout_s=timeout_s)
+def committed_end(addresses: Sequence[str]) -> int | None:
+    """Return the offset after the last committed metadata record, or None if no leader knows it yet."""
+    quorum = _quorum(addresses)
+    return None if quorum is None or quorum.high_watermark < 0 else quorum.high_watermark
 
 
-def _applied_end(address: str) -> int:
+def applied_end(address: str) -> int:
     """Return the offset after the last metadata record that a broker has applied, or 0 if it does not respond."""
     request = ApiVersionsRequest(client_software_name="compat", client_software_version="1.0")
     answer = ask_any([address], request, _API_VERSIONS_VERSION, ApiVersionsResponse)

@@ -17,8 +17,7 @@ from typing import Any, NamedTuple
 
 from compat.clients.java.tools import TOOL_TIMEOUT_S, Run, Tools
 from compat.clusters.cluster_tools.normalizing import Names, normalize
-from compat.harness.cluster import ClusterTarget, NodeTarget
-from compat.harness.cluster_view import await_metadata
+from compat.harness.cluster import ClusterTarget
 from compat.harness.waiting import wait_until
 
 SETTLE_TIMEOUT_S = 60.0
@@ -55,7 +54,8 @@ class Scenario:
 
     def run(self, tool: str, *arguments: object, via: str = BROKERS, timeout_s: float = TOOL_TIMEOUT_S) -> Run:
         """Run a tool on the cluster without noting it."""
-        running = _running(self.cluster.brokers if via == BROKERS else self.cluster.controllers)
+        nodes = self.cluster.brokers if via == BROKERS else self.cluster.controllers
+        running = [node for node in nodes if node.is_running and not node.has_died]
         address = (
             via,
             ",".join(node.bootstrap if via == BROKERS else node.quorum_address for node in running),
@@ -91,7 +91,7 @@ class Scenario:
                 shown + through, run.status, tuple(sorted(out)) if any_order else out, normalize(run.err, names, hide)
             )
 
-        await_metadata([node.bootstrap for node in _running(self.cluster.brokers)], SETTLE_TIMEOUT_S)
+        self.cluster.await_metadata()
         began = time.monotonic()
         while True:
             run = self.run(tool, *arguments, via=via)
@@ -159,7 +159,3 @@ class Scenario:
         )  # fmt: skip
         if done.status != 0:
             raise RuntimeError(f"{self.cluster.name}: produced nothing: {done.out}{done.err}")
-
-
-def _running(nodes: Sequence[NodeTarget]) -> list[NodeTarget]:
-    return [node for node in nodes if node.is_running and not node.has_died]

@@ -104,6 +104,7 @@ def test_replicas_move_to_brokers_and_directories(cluster: ClusterTarget, cli: C
         lambda: sum("is completed" in line or "completed successfully" in line for line in verified(cli, file)) == 5,
         timeout_s=WITHIN_S,
     )
+    cluster.await_metadata()
     after = logs(cli, "moved")
     assert after[0] == [(1, other(first), False), (3, "data-1", False)]
     assert after[1][0] == (2, other(second), False)
@@ -134,11 +135,13 @@ def test_a_cordoned_directory_takes_nothing_new(cluster: ClusterTarget, cli: Cli
     broker = ("--alter", "--entity-type", "brokers", "--entity-name", 3)
     cli.ok("kafka-configs", *broker, "--add-config", f"cordoned.log.dirs={directory(cluster, 3, 'data')}")
     cli.ok("kafka-topics", "--create", "--topic", "kept", "--replica-assignment", "3,3,3,3")
+    cluster.await_metadata()
     wait_until(lambda: len(logs(cli, "kept")) == 4, timeout_s=WITHIN_S)
     assert {place for places in logs(cli, "kept").values() for place in places} == {(3, "data-1", False)}
     file = plan(cluster, tmp_path / "cordoned.json", "kept", [(3, "data")])
     refused = cli.run("kafka-reassign-partitions", "--execute", "--reassignment-json-file", file)
     assert "InvalidReplicaAssignmentException" in refused.out + refused.err, refused
     cli.ok("kafka-configs", *broker, "--delete-config", "cordoned.log.dirs")
+    cluster.await_metadata()
     cli.ok("kafka-reassign-partitions", "--execute", "--reassignment-json-file", file)
     wait_until(lambda: logs(cli, "kept")[0] == [(3, "data", False)], timeout_s=WITHIN_S)

@@ -32,12 +32,14 @@ def _has_other_leader(cli: Cli, gone: int) -> bool:
     return _status(cli).get("LeaderId", str(gone)) != str(gone)
 
 
-def _work(cli: Cli, name: str) -> None:
+def _work(cluster: KlammCluster, cli: Cli, name: str) -> None:
     cli.ok("kafka-topics", "--create", "--topic", name, "--partitions", 20, "--replication-factor", 3)
+    cluster.await_metadata()
     cli.ok(
         "kafka-configs", "--alter", "--entity-type", "topics", "--entity-name", name, "--add-config", "retention.ms=7"
     )
     cli.ok("kafka-topics", "--create", "--topic", f"{name}.gone")
+    cluster.await_metadata()
     cli.ok("kafka-topics", "--delete", "--topic", f"{name}.gone")
 
 
@@ -55,7 +57,7 @@ def nodes(tools: Tools, tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
     try:
         cluster.start()
         cli = Cli(tools, cluster.bootstrap)
-        _work(cli, "first")
+        _work(cluster, cli, "first")
         for number, is_kill in enumerate((False, True)):
             leader = int(_status(cli)["LeaderId"])
             if is_kill:
@@ -63,7 +65,7 @@ def nodes(tools: Tools, tmp_path_factory: pytest.TempPathFactory) -> list[Path]:
             else:
                 cluster.stop([leader])
             wait_until(partial(_has_other_leader, cli, leader), timeout_s=_SETTLE_TIMEOUT_S)
-            _work(cli, f"after-{number}")
+            _work(cluster, cli, f"after-{number}")
             cluster.start([leader])
             wait_until(lambda: _are_whole(cli), timeout_s=_SETTLE_TIMEOUT_S)
         assert int(_status(cli)["LeaderEpoch"]) >= 3
