@@ -186,7 +186,8 @@ class Rounds:
         expect(starts, self.ends)
 
     def control_reports(self):
-        report = self.cluster.report(since=datetime.now(UTC))  # analysing all earlier requests takes long
+        # Analysing all earlier requests takes long. A report omits what it cannot read within a share of its timeout.
+        report = self.cluster.report(since=datetime.now(UTC), timeout=TIMEOUT_S)
         counts = {row["topic"]: row for row in report["topics"]}
         expect(counts[TOPIC]["records"], self._count())
         expect(counts.get(self.other, {"partitions": 0})["partitions"], self.other_partitions)
