@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Mapping, Sequence
-from functools import partial
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeAlias, TypeVar, overload
 
 from klamm.control.controlled_nodes import ControlledNode, ControlledNodes, NodePlans
@@ -16,7 +15,7 @@ from klamm.control.errors import CONFLICT, NOT_FOUND, ControlError, NotYet
 from klamm.control.scopes import Scopes
 from klamm.kproto import errors
 from klamm.kproto.errors import KafkaError
-from klamm.runtime.reply import Reply
+from klamm.runtime.reply import elapsed
 from klamm.system.collector import without_frames
 
 if TYPE_CHECKING:
@@ -254,9 +253,7 @@ class ControlCall:
                 self._retry_depth -= 1
             if clock.monotonic_ms() >= self._deadline_ms:
                 raise TimeoutError
-            pause = Reply[None]()
-            clock.call_later(pause_ms, partial(pause.resolve, None))
-            await pause
+            await elapsed(clock, pause_ms)
             pause_ms = min(2 * pause_ms, _POLL_MAX_MS)
 
     async def uninterrupted(self, work: Coroutine[Any, Any, R]) -> R:

@@ -8,7 +8,6 @@ first with `keep_open`. The pytest plugin runs the steps one by one, because it 
 from __future__ import annotations
 
 from collections.abc import Collection
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.disruptions.recovery import recover_scope
@@ -17,7 +16,7 @@ from klamm.control.tracking.ledger import take_checks
 from klamm.control.tracking.log_ends import current_ends
 from klamm.findings import Kind, in_test
 from klamm.kproto.errors import KafkaError
-from klamm.runtime.reply import Reply
+from klamm.runtime.reply import elapsed
 from klamm.system.real_time import monotonic
 
 if TYPE_CHECKING:
@@ -51,9 +50,7 @@ async def begin_scope(
     # The brokers' records have only their time. So that each belongs to one test, begin in a new millisecond.
     deadline_ms = clock.monotonic_ms() + _TICK_MAX_MS
     while kind == "test" and clock.time_ms() == scope.began_ms and clock.monotonic_ms() < deadline_ms:
-        pause = Reply[None]()
-        clock.call_later(1, partial(pause.resolve, None))
-        await pause
+        await elapsed(clock, 1)
     return {"scope": scope.id}
 
 

@@ -139,6 +139,13 @@ class Reply(Generic[R]):
         return self.future().__await__()
 
 
+def elapsed(clock: Clock, time_ms: float) -> Reply[None]:
+    """Return a reply that resolves after `time_ms`."""
+    reply = Reply[None]()
+    clock.call_later(time_ms, lambda: reply.resolve(None))
+    return reply
+
+
 def mapped(response: R | Reply[R], shape: Callable[[R], S]) -> S | Reply[S]:
     """Apply `shape` to a value now, or to a reply's result when it is resolved."""
     return response.map(shape) if isinstance(response, Reply) else shape(response)

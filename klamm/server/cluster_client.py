@@ -32,7 +32,7 @@ from klamm.kproto import apis, errors
 from klamm.kproto.codec import encode_in_steps
 from klamm.kproto.errors import KafkaError, ProtocolError
 from klamm.kproto.request import ANONYMOUS, RequestContext
-from klamm.runtime.reply import Reply
+from klamm.runtime.reply import Reply, elapsed
 from klamm.runtime.steps import Scope, waited
 from klamm.server.network.broker_channels import with_request_timeout
 from klamm.server.network.call import RequestCall, counted_header
@@ -142,9 +142,7 @@ class ClusterClient:
 
     def delay(self, time_ms: float) -> Reply[None]:
         """Return a reply that resolves after `time_ms`."""
-        reply: Reply[None] = Reply()
-        self.broker.clock.call_later(time_ms, partial(reply.resolve, None))
-        return reply
+        return elapsed(self.broker.clock, time_ms)
 
     def run(self, operation: Operation[R]) -> Work[R]:
         """Run an operation and return its result. Raises KafkaError."""

@@ -15,7 +15,7 @@ from klamm.kproto.codec import decode_in_steps
 from klamm.kproto.errors import KafkaError
 from klamm.kproto.frame import read_request_header
 from klamm.kproto.messages.metadata import MetadataRequest
-from klamm.runtime.reply import Reply, gather
+from klamm.runtime.reply import Reply, elapsed, gather
 from klamm.runtime.steps import Work
 from klamm.server.network.controller_wait import WAIT_MS
 from klamm.server.network.responses import decoded_response
@@ -74,9 +74,7 @@ def _ask(broker: Broker, broker_id: int, counts: Mapping[str, int], finished: Re
             return
         if not any(_is_missing(topic, counts) for topic in response.topics):
             return
-        pause: Reply[None] = Reply()
-        broker.clock.call_later(_RETRY_MS, partial(pause.resolve, None))
-        yield pause
+        yield elapsed(broker.clock, _RETRY_MS)
 
 
 def _is_missing(topic: Any, counts: Mapping[str, int]) -> bool:

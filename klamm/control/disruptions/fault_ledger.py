@@ -31,7 +31,7 @@ from klamm.faults.rules import Rule, StartupRule
 from klamm.kproto.errors import KafkaError
 from klamm.runtime.clock import StoppedClock
 from klamm.runtime.entropy import SystemEntropy
-from klamm.runtime.reply import Reply
+from klamm.runtime.reply import Reply, elapsed
 from klamm.runtime.tasks import spawn
 from klamm.system.humanize import counted
 from klamm.tuples import NamedTuple
@@ -193,9 +193,8 @@ class FaultLedger:
                     task.add_done_callback(self._resuming.discard)
                 decisions = list(map(self._decide, matched))
             except KafkaError:  # the broker is not running
-                decisions, pause = [], Reply[None]()
-                cluster.clock.call_later(_POLL_MS, partial(pause.resolve, None))
-                await pause
+                decisions = []
+                await elapsed(cluster.clock, _POLL_MS)
 
     async def _run_for(self, node: ControlledNode, pause_id: broker_rules.PauseId, rule_id: int) -> None:
         """Run a rule's control for a request that a broker in a child process has paused, then resume the request."""

@@ -7,13 +7,12 @@ A consumer that crashes usually commits and leaves in a `finally` block, before 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from klamm.control.declarations import Effect
 from klamm.control.tracking.consumers import former_topics
 from klamm.control.tracking.timeline import Entry, Timeline
-from klamm.runtime.reply import Reply
+from klamm.runtime.reply import elapsed
 
 if TYPE_CHECKING:
     from klamm.control.call import ControlledCluster
@@ -30,9 +29,7 @@ async def let_consumers_close(cluster: ControlledCluster, limit_ms: float) -> No
         return
     remaining_ms = waits[-1].time + min(_CLOSING_MS, limit_ms) - cluster.clock.time_ms()
     if 0 < remaining_ms <= _CLOSING_MS:
-        pause = Reply[None]()
-        cluster.clock.call_later(remaining_ms, partial(pause.resolve, None))
-        await pause
+        await elapsed(cluster.clock, remaining_ms)
 
 
 async def unasked_departures(

@@ -6,7 +6,6 @@ import logging
 from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from klamm.kproto import errors
@@ -15,7 +14,7 @@ from klamm.kproto.messages.create_topics import CreateTopicsRequest
 from klamm.kproto.messages.produce import ProduceRequest
 from klamm.kproto.records import HEADER_SIZE, Record, batches, build_batch, iter_records
 from klamm.metadata.features import SHARE_VERSION
-from klamm.runtime.reply import Reply
+from klamm.runtime.reply import Reply, elapsed
 from klamm.runtime.steps import Scope, Work
 from klamm.tuples import NamedTuple
 
@@ -113,9 +112,7 @@ class DeadLetters:
                 if failures == _ATTEMPTS or not errors.info(error.code).retriable:
                     outbox.give_up(outbox.left, error)
                 else:
-                    pause: Reply[None] = Reply()
-                    self._broker.clock.call_later(_RETRY_MS * 2 ** (failures - 1), partial(pause.resolve, None))
-                    yield pause
+                    yield elapsed(self._broker.clock, _RETRY_MS * 2 ** (failures - 1))
             except Exception as error:
                 log.exception("cannot write the dead letters of share group %s", letter.group_id)
                 outbox.give_up(outbox.left, KafkaError(errors.UNKNOWN_SERVER_ERROR, repr(error)))
