@@ -19,12 +19,11 @@ if TYPE_CHECKING:
 
     from klamm.kproto.request import TopicPartition
 
+_JOIN_APIS: Final = frozenset({apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.STREAMS_GROUP_HEARTBEAT})
+_COMMIT_APIS: Final = frozenset({apis.OFFSET_COMMIT, apis.TXN_OFFSET_COMMIT})
 TABLE_APIS: Final = frozenset(
-    {
-        apis.FIND_COORDINATOR, apis.JOIN_GROUP, apis.CONSUMER_GROUP_HEARTBEAT, apis.STREAMS_GROUP_HEARTBEAT,
-        apis.OFFSET_FETCH, apis.LIST_OFFSETS, apis.SHARE_FETCH,
-    }
-)  # fmt: skip
+    {*_JOIN_APIS, *_COMMIT_APIS, apis.FIND_COORDINATOR, apis.OFFSET_FETCH, apis.LIST_OFFSETS, apis.SHARE_FETCH}
+)
 """The APIs apart from Fetch that `DeliveryTable.note` needs."""
 _ROWS_MAX: Final = 50_000
 _LATEST: Final = -1
@@ -54,6 +53,8 @@ class Reads(NamedTuple):
 
     - `named_s` has the time at which each client id has first named a group.
     - `consumers` has those that have also joined the group, or asked for its offsets.
+    - `assigners` has those that have committed for the group before they did either. They choose their own offsets.
+    - `anonymous` has the groups for which a producer has committed, although nobody had joined them.
     - `ends` has each offset that a client id has got as the end of a partition.
     - Unless `is_complete`, the lack of a delivery proves nothing.
     """
@@ -61,6 +62,8 @@ class Reads(NamedTuple):
     deliveries: list[Delivery]
     named_s: dict[tuple[ClientId, str], float]
     consumers: set[tuple[ClientId, str]]
+    assigners: set[tuple[ClientId, str]]
+    anonymous: set[str]
     ends: set[tuple[ClientId, TopicPartition, int]]
     is_complete: bool = True
 
@@ -80,12 +83,22 @@ class Reads(NamedTuple):
         return self._replace(deliveries=list(filter(is_own, self.deliveries)))
 
     def maybe_of_group(self, group_id: str) -> Reads:
-        """Like `of_group`, but also keep the fetches that a client of this group has sent on another's connection.
+        """Like `of_group`, but keep the doubtful deliveries too. Use this if a missing delivery fails a test.
 
-        Sarama can run several groups on one connection. Use this if a missing delivery fails a test.
+        - Sarama can run several groups on one connection.
+        - A consumer that chooses its own partitions and offsets can fetch before it names its group.
+        - If only a producer commits for such a consumer, nothing shows which client that consumer is.
         """
-        rows = [each if each.group == group_id else each._replace(group=None) for each in self.deliveries]
-        return self._replace(deliveries=rows).of_group(group_id)
+        if group_id in self.anonymous:
+            return self
+
+        def may_be_own(each: Delivery) -> bool:
+            key = each.client_id, group_id
+            if each.group == group_id or (each.group is None and key in self.assigners):
+                return True
+            return self.named_s.get(key, float("inf")) <= each.time_s
+
+        return self._replace(deliveries=list(filter(may_be_own, self.deliveries)))
 
     def since(self, time_s: float) -> Reads:
         return self._replace(deliveries=[each for each in self.deliveries if each.time_s >= time_s])
@@ -107,7 +120,7 @@ class Reads(NamedTuple):
 
 
 def merged(parts: Iterable[Reads]) -> Reads:
-    whole, rows = Reads([], {}, set(), set()), dict[object, Delivery]()
+    whole, rows = Reads([], {}, set(), set(), set(), set()), dict[object, Delivery]()
     for part in parts:
         for each in part.deliveries:
             known = rows.get(key := (each.client_id, each.group, each.partition, each.topic_id), each)
@@ -116,6 +129,8 @@ def merged(parts: Iterable[Reads]) -> Reads:
         for name, time_s in part.named_s.items():
             whole.named_s[name] = min(time_s, whole.named_s.get(name, time_s))
         whole.consumers.update(part.consumers)
+        whole.assigners.update(part.assigners)
+        whole.anonymous.update(part.anonymous)
         whole.ends.update(part.ends)
         whole = whole._replace(is_complete=whole.is_complete and part.is_complete)
     return whole._replace(deliveries=list(rows.values()))
@@ -137,7 +152,8 @@ class DeliveryTable:
 
     def clear(self) -> None:
         self._rows: dict[tuple[ClientId, str | None, str, bytes, int], _Row] = {}
-        self._reads = Reads([], {}, set(), set())
+        self._reads = merged([])
+        self._joined_groups: set[str] = set()
 
     def add(
         self,
@@ -181,11 +197,22 @@ class DeliveryTable:
             latest = {(name, row.partition_index) for name, row in rows if row.timestamp == _LATEST}
             ends = (((topic.name, row.partition_index), row) for topic in response.topics for row in topic.partitions)
             self._reads.ends.update((client_id, key, row.offset) for key, row in ends if key in latest)
-        else:
+        elif api_key not in _COMMIT_APIS or request.generation_id_or_member_epoch < 0:  # not a member's commit
             for group_id in _groups_of(api_key, request):
-                self._reads.named_s.setdefault((client_id, group_id), monotonic())
-                if api_key != apis.FIND_COORDINATOR:
-                    self._reads.consumers.add((client_id, group_id))
+                self._note_group(client_id, api_key, group_id)
+
+    def _note_group(self, client_id: ClientId, api_key: int, group_id: str) -> None:
+        reads, key = self._reads, (client_id, group_id)
+        reads.named_s.setdefault(key, monotonic())
+        if api_key in _JOIN_APIS:
+            reads.consumers.add(key)
+            self._joined_groups.add(group_id)
+        elif api_key == apis.OFFSET_FETCH:
+            reads.consumers.add(key)
+        elif api_key == apis.OFFSET_COMMIT and key not in reads.consumers:
+            reads.assigners.add(key)
+        elif api_key == apis.TXN_OFFSET_COMMIT and group_id not in self._joined_groups:
+            reads.anonymous.add(group_id)
 
     def reads(self) -> Reads:
         """Return a copy, without the reads of klamm's own nodes and services."""

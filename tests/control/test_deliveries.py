@@ -6,7 +6,7 @@ import pytest
 from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition
 
 from compat.harness.waiting import wait_until
-from klamm.control.deliveries import Delivery, Reads
+from klamm.control.deliveries import Delivery, merged
 from klamm.control.tracking.consumers import reads_of
 from klamm.control.waiting.lag_doubts import IdleGroup, judge_idle_group
 from klamm.findings import Kind
@@ -102,7 +102,7 @@ OTHER_READ = {"deliveries": [Delivery("other", None, ORDERS, 0, 3, 1.0)]}
 )
 def test_a_group_without_lag_that_has_received_nothing(group, reads, kind):
     idle = IdleGroup("g", {"order"}, {}, {}, {})._replace(**group)
-    finding = judge_idle_group(idle, Reads([], {}, set(), set())._replace(**reads))
+    finding = judge_idle_group(idle, merged([])._replace(**reads))
     assert (finding and finding.kind) == kind
 
 
@@ -110,5 +110,5 @@ def test_a_group_without_lag_that_has_received_nothing(group, reads, kind):
     ("group", "named_s", "is_own"), [("g", 9, True), ("h", 0, False), (None, 0, True), (None, 2, False)]
 )
 def test_whose_fetch_it_was(group, named_s, is_own):
-    reads = Reads([Delivery("app", group, ORDERS, 0, 3, 1.0)], {("app", "g"): named_s}, set(), set())
+    reads = merged([])._replace(deliveries=[Delivery("app", group, ORDERS, 0, 3, 1.0)], named_s={("app", "g"): named_s})
     assert bool(reads.of_group("g").deliveries) == is_own
