@@ -33,7 +33,12 @@ BUGS = [
 @pytest.mark.parametrize("framework", APPLICATIONS)
 def test_the_tests_pass(framework: str, tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     source = source_of(framework, TEXT)
-    run_tests(framework, source, tmp_path)
+    try:
+        run_tests(framework, source, tmp_path)
+    except subprocess.CalledProcessError:  # CI's summary shows only the first line of a failure
+        output = "".join(capfd.readouterr())
+        causes = re.findall(r"^(?:E   |FAILED |ERROR ) *(.*)", output, re.MULTILINE)
+        pytest.fail(f"{' | '.join(causes)}\n{output}")
     assert f" {source.count('def test_')} passed" in capfd.readouterr().out
 
 
