@@ -59,10 +59,11 @@ def located(reached: Locator | None, node_id: int, host: str, port: int) -> tupl
 class LongPoll:
     """Per-connection state that lets a long-polling request, such as a Fetch, stop waiting early.
 
-    The request stops waiting when the connection's next request arrives.
+    The request stops waiting when the connection's next request arrives. A connection has this state only if
+    `klamm.lenient` is set.
     """
 
-    __slots__ = ("end", "is_followed", "is_java", "is_kafka_python", "last_heartbeat")
+    __slots__ = ("end", "is_followed", "last_heartbeat", "library")
 
     def __init__(self) -> None:
         self.end: Callable[[], None] | None = None
@@ -72,9 +73,8 @@ class LongPoll:
 
         If this is true, the current request must not start waiting.
         """
-        self.is_java = False
-        """Whether the client is Kafka's Java client."""
-        self.is_kafka_python = False
+        self.library = ""
+        """The client's library, as `klamm.client.libraries` names it."""
         self.last_heartbeat: Any = None
         """The connection's previous heartbeat, which the group coordinator stores here."""
 

@@ -624,7 +624,7 @@ KNOWN: Sequence[Known] = (
         "least 150 ms. kafka-python joins before it has loaded its topics' metadata. Without a delay, it assigns no "
         "partitions and has to rejoin, and kafka-python 3.0 then sometimes never reads a record. Kafka's default "
         "delay of 3 s also prevents this. Other clients are not delayed.",
-        test="tests/server/test_first_rebalance.py",
+        test="tests/server/test_client_races.py",
         is_lenient=True,
     ),
     Known(
@@ -813,6 +813,15 @@ KNOWN: Sequence[Known] = (
         test="tests/cli/test_start_in_memory_again.py",
         hides="Yes, also with `--profile kafka`. An application that survives an emptied klamm may hang or lose "
         "records if it keeps running while its Kafka cluster is replaced by an empty one.",
+    ),
+    Known(
+        74,
+        "librdkafka waits 3 ms for its offsets",
+        "klamm answers librdkafka's OffsetFetch after 3 ms. librdkafka sends that request in `assign()`, and can "
+        "ignore a `pause()` that follows at once if the response arrives during that call. Quix Streams then reads "
+        "its own changelog, and crashes. Kafka is usually too slow for this race. Other clients are not delayed.",
+        test="tests/server/test_client_races.py",
+        is_lenient=True,
     ),
 )
 

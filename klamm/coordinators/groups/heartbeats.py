@@ -143,7 +143,7 @@ class Heartbeats:
         """Execute a heartbeat, hold it while nothing changes, and choose the interval for the response."""
         group_id, now_ms = request.group_id, self._clock.monotonic_ms
         arrived_ms, last, poll.last_heartbeat = now_ms(), poll.last_heartbeat, None
-        if last is None and not poll.is_java:
+        if last is None and poll.library != "java":
             self._note_connection(request)
         is_repeated = False
         while True:
@@ -162,7 +162,7 @@ class Heartbeats:
                 break
             is_repeated = True
         since_ms = last.at_rest_since_ms if is_at_rest else now_ms()
-        if poll.is_java:
+        if poll.library == "java":
             interval_ms = _java_interval_ms(now_ms() - since_ms)
         else:
             interval_ms = self._strain.interval_ms + (round(now_ms() - arrived_ms) if is_at_rest else 0)
@@ -187,7 +187,7 @@ class Heartbeats:
             yield woken
             timer.cancel()
             poll.end = None
-            if self._clock.monotonic_ms() > limit_ms and not poll.is_java:
+            if self._clock.monotonic_ms() > limit_ms and poll.library != "java":
                 self._strain.note()
 
     def _note_connection(self, request: Any) -> None:

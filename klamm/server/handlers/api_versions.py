@@ -20,6 +20,7 @@ from collections.abc import Hashable, Mapping
 from functools import lru_cache, partial
 from typing import Final
 
+from klamm.client.libraries import library_of
 from klamm.kproto import apis, errors
 from klamm.kproto.apis import Api
 from klamm.kproto.errors import KafkaError, ProtocolError
@@ -141,8 +142,6 @@ def _add_features(broker: Broker, version: int, response: ApiVersionsResponse, l
 
 def client_library(greeting: tuple[int, bytes] | None) -> str:
     """Return the library behind `client_software`, or "" if it is unknown."""
-    from klamm.client.libraries import library_of
-
     return library_of(*client_software(greeting))
 
 

@@ -17,7 +17,7 @@ from klamm.kproto import errors
 from klamm.kproto.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse
 from klamm.kproto.request import RequestContext
 from klamm.metadata.image.topics import TopicsImage
-from klamm.runtime.reply import Reply
+from klamm.runtime.reply import Reply, elapsed
 from klamm.runtime.steps import Work, in_parts
 from klamm.server.broker import Broker
 
@@ -32,9 +32,17 @@ _GROUPS_SINCE = 8
 _TOPIC_IDS_SINCE = 10
 TOPICS_PER_STEP = 64
 PARTITIONS_PER_STEP = 256
+_LIBRDKAFKA_DELAY_MS = 3
+"""How long librdkafka waits for its offsets if `klamm.lenient` is set.
+
+librdkafka asks for them in `assign()`, and drops a `pause()` during which the response arrives. Applications such as
+Quix Streams make both calls in a row, and only an unusually quick response arrives that early.
+"""
 
 
 def handle(broker: Broker, context: RequestContext, request: OffsetFetchRequest) -> Work[OffsetFetchResponse]:
+    if context.long_poll and context.long_poll.library == "librdkafka":
+        yield elapsed(broker.clock, _LIBRDKAFKA_DELAY_MS)
     version, topics = context.api_version, broker.metadata.image.topics
     requested = [_one_group(request)] if version < _GROUPS_SINCE else request.groups
     unknown: dict[int, list[Topic]] = {}

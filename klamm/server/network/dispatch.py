@@ -18,6 +18,7 @@ from klamm.kproto.request import LongPoll, RequestContext
 from klamm.kproto.schema import Message, RecordBytes
 from klamm.runtime.reply import Reply
 from klamm.runtime.steps import Scope, resumed
+from klamm.server.handlers.api_versions import client_library
 from klamm.server.network.address_hint import LOOKUPS
 from klamm.server.network.call import RequestCall
 from klamm.server.network.error_responses import error_response
@@ -230,11 +231,9 @@ class Dispatcher:
             long_poll=connection.long_poll,
         )
         if key == apis.API_VERSIONS:
-            greeting = bytes(frame[body_at : body_at + GREETING_BYTES_MAX])
-            connection.greeting = version, greeting
+            connection.greeting = version, bytes(frame[body_at : body_at + GREETING_BYTES_MAX])
             if connection.long_poll is not None:
-                connection.long_poll.is_java = b"apache-kafka-java" in greeting
-                connection.long_poll.is_kafka_python = greeting.startswith(b"kafka-python", 1)
+                connection.long_poll.library = client_library(connection.greeting)
         count = self._broker.request_counts.of(key, version, client_id)
         header = KnownHeader(route, context, count, bytes(frame[_CLIENT_ID_AT:body_at]), body_at)
         connection.known_headers[key] = header

@@ -186,7 +186,7 @@ class ClassicJoin:
             changes,
             group,
             f"new member {member_id}{instance}{_reason(request)}",
-            _KAFKA_PYTHON_DELAY_MS if context.long_poll is not None and context.long_poll.is_kafka_python else 0,
+            _KAFKA_PYTHON_DELAY_MS if context.long_poll and context.long_poll.library == "kafka-python" else 0,
         )
         return joining
 
