@@ -52,9 +52,10 @@ class Reads(NamedTuple):
     """The tables of some brokers.
 
     - `named_s` has the time at which each client id has first named a group.
-    - `consumers` has those that have also joined the group, or asked for its offsets.
-    - `assigners` has those that have committed for the group before they did either. They choose their own offsets.
-    - `anonymous` has the groups for which a producer has committed, although nobody had joined them.
+    - `consumers` has those that have also joined the group, or asked for its offsets before they committed any.
+    - `committers` has those that have committed for the group without being members.
+    - `joined` has the groups that have had a member.
+    - `transactional` has the groups for which a producer has committed without naming a member.
     - `ends` has each offset that a client id has got as the end of a partition.
     - Unless `is_complete`, the lack of a delivery proves nothing.
     """
@@ -62,8 +63,9 @@ class Reads(NamedTuple):
     deliveries: list[Delivery]
     named_s: dict[tuple[ClientId, str], float]
     consumers: set[tuple[ClientId, str]]
-    assigners: set[tuple[ClientId, str]]
-    anonymous: set[str]
+    committers: set[tuple[ClientId, str]]
+    joined: set[str]
+    transactional: set[str]
     ends: set[tuple[ClientId, TopicPartition, int]]
     is_complete: bool = True
 
@@ -85,18 +87,19 @@ class Reads(NamedTuple):
     def maybe_of_group(self, group_id: str) -> Reads:
         """Like `of_group`, but keep the doubtful deliveries too. Use this if a missing delivery fails a test.
 
-        - Sarama can run several groups on one connection.
-        - A consumer that chooses its own partitions and offsets can fetch before it names its group.
-        - If only a producer commits for such a consumer, nothing shows which client that consumer is.
+        Sarama can run several groups on one connection. A consumer that assigns its partitions itself can fetch
+        before it names its group. If only a producer commits for it, nothing shows which client it is.
         """
-        if group_id in self.anonymous:
-            return self
+        # A consumer that asks for the group's offsets and for the end may have started there, and skipped the records.
+        at_end = {partition for client_id, partition, _ in self.ends if (client_id, group_id) in self.consumers}
 
         def may_be_own(each: Delivery) -> bool:
             key = each.client_id, group_id
-            if each.group == group_id or (each.group is None and key in self.assigners):
+            if each.group == group_id or self.named_s.get(key, float("inf")) <= each.time_s:
                 return True
-            return self.named_s.get(key, float("inf")) <= each.time_s
+            if group_id in self.joined or each.partition in at_end:
+                return False
+            return group_id in self.transactional or (each.group is None and key in self.committers)
 
         return self._replace(deliveries=list(filter(may_be_own, self.deliveries)))
 
@@ -120,7 +123,7 @@ class Reads(NamedTuple):
 
 
 def merged(parts: Iterable[Reads]) -> Reads:
-    whole, rows = Reads([], {}, set(), set(), set(), set()), dict[object, Delivery]()
+    whole, rows = Reads([], {}, set(), set(), set(), set(), set()), dict[object, Delivery]()
     for part in parts:
         for each in part.deliveries:
             known = rows.get(key := (each.client_id, each.group, each.partition, each.topic_id), each)
@@ -129,8 +132,9 @@ def merged(parts: Iterable[Reads]) -> Reads:
         for name, time_s in part.named_s.items():
             whole.named_s[name] = min(time_s, whole.named_s.get(name, time_s))
         whole.consumers.update(part.consumers)
-        whole.assigners.update(part.assigners)
-        whole.anonymous.update(part.anonymous)
+        whole.committers.update(part.committers)
+        whole.joined.update(part.joined)
+        whole.transactional.update(part.transactional)
         whole.ends.update(part.ends)
         whole = whole._replace(is_complete=whole.is_complete and part.is_complete)
     return whole._replace(deliveries=list(rows.values()))
@@ -153,7 +157,6 @@ class DeliveryTable:
     def clear(self) -> None:
         self._rows: dict[tuple[ClientId, str | None, str, bytes, int], _Row] = {}
         self._reads = merged([])
-        self._joined_groups: set[str] = set()
 
     def add(
         self,
@@ -206,13 +209,13 @@ class DeliveryTable:
         reads.named_s.setdefault(key, monotonic())
         if api_key in _JOIN_APIS:
             reads.consumers.add(key)
-            self._joined_groups.add(group_id)
-        elif api_key == apis.OFFSET_FETCH:
+            reads.joined.add(group_id)
+        elif api_key == apis.OFFSET_FETCH and key not in reads.committers:
             reads.consumers.add(key)
-        elif api_key == apis.OFFSET_COMMIT and key not in reads.consumers:
-            reads.assigners.add(key)
-        elif api_key == apis.TXN_OFFSET_COMMIT and group_id not in self._joined_groups:
-            reads.anonymous.add(group_id)
+        elif api_key == apis.OFFSET_COMMIT:
+            reads.committers.add(key)
+        elif api_key == apis.TXN_OFFSET_COMMIT:
+            reads.transactional.add(group_id)
 
     def reads(self) -> Reads:
         """Return a copy, without the reads of klamm's own nodes and services."""

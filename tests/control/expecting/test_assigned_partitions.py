@@ -20,8 +20,12 @@ def cluster():
         yield cluster
 
 
+def consumer_of(cluster, **settings):
+    return closing(KafkaConsumer(**cluster.kafka_python_config, enable_auto_commit=False, **settings))
+
+
 def read_the_order(cluster, **settings):
-    with closing(KafkaConsumer(**cluster.kafka_python_config, enable_auto_commit=False, **settings)) as consumer:
+    with consumer_of(cluster, **settings) as consumer:
         consumer.assign([ORDERS])
         consumer.seek_to_beginning()
         assert next(consumer).value == b"tea"
@@ -44,12 +48,16 @@ def assert_skipped(cluster):
         cluster.expect("orders-dlq", [], timeout=0.05)
 
 
-def test_a_fetch_before_the_group_is_looked_up(cluster):
+@pytest.mark.parametrize("asks_first", [False, True])
+def test_a_fetch_before_the_group_is_looked_up(cluster, asks_first):
     """Two clients with one id give the order that a single consumer of librdkafka has only now and then."""
     read_the_order(cluster, client_id="app")
-    with closing(KafkaConsumer(**cluster.kafka_python_config, client_id="app", group_id="billing")) as consumer:
+    with consumer_of(cluster, client_id="app", group_id="billing") as consumer:
+        if asks_first:
+            assert consumer.committed(ORDERS) is None
         consumer.commit(AFTER_THE_ORDER)
-        assert consumer.committed(ORDERS) == 1
+        if not asks_first:
+            assert consumer.committed(ORDERS) == consumer.end_offsets([ORDERS])[ORDERS]
     assert cluster.expect("orders-dlq", [], timeout=60) == []
 
 
@@ -77,20 +85,24 @@ def test_only_a_producer_commits(cluster, group_id):
     assert cluster.expect("orders-dlq", [], timeout=60) == []
 
 
-def test_an_earlier_reader_with_the_client_id_of_a_consumer_that_starts_at_the_end(cluster):
+@pytest.mark.parametrize("is_transactional", [False, True])
+def test_an_earlier_reader_with_the_client_id_of_a_consumer_that_starts_at_the_end(cluster, is_transactional):
     read_the_order(cluster, client_id="app")
-    with closing(KafkaConsumer(**cluster.kafka_python_config, client_id="app", group_id="billing")) as consumer:
+    with consumer_of(cluster, client_id="app", group_id="billing") as consumer:
         consumer.assign([ORDERS])
         assert consumer.position(ORDERS) == 1
-        consumer.commit()
+        if is_transactional:
+            commit_in_a_transaction(cluster)
+        else:
+            consumer.commit()
     assert_skipped(cluster)
 
 
-def test_another_reader_beside_a_member_whose_producer_commits_without_a_generation(cluster):
+def test_another_reader_beside_a_member_that_starts_at_an_offset_from_a_transaction(cluster):
     read_the_order(cluster, client_id="reader")
-    with member(cluster, "billing", "orders", **{"auto.offset.reset": "latest"}):
+    commit_in_a_transaction(cluster)
+    with member(cluster, "billing", "orders"):
         cluster.wait(group="billing", timeout=60)
-        commit_in_a_transaction(cluster)
         assert_skipped(cluster)
 
 
