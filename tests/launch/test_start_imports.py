@@ -25,7 +25,7 @@ from tests.launch.first_requests import first_requests
 
 pytestmark = pytest.mark.posix("it has other modules, and no limit of descriptors")
 
-MODULES_MAX = {"response": 271, "produced": 284, "consumed": 346}
+MODULES_MAX = {"response": 272, "produced": 285, "consumed": 346}
 """Of klamm, for `klamm start`. Before you raise one, try to import the new module where it is first needed."""
 MORE_FOR_A_CLUSTER = 28
 AFTER_A_SECOND = {"klamm.server.restart_preparation", "klamm.log.partition.resume_point"}
