@@ -1,5 +1,6 @@
 """Expects a finding by its kind, so that a test does not depend on its wording."""
 
+import warnings
 from contextlib import contextmanager
 
 import pytest
@@ -11,6 +12,7 @@ from klamm.testing import ControlError, KlammWarning
 def finds(kind, *facts):
     """Expect a warning of this kind, whose text has the `facts`, such as a topic's name."""
     with pytest.warns(KlammWarning) as caught:
+        warnings.simplefilter("ignore", ResourceWarning)  # an earlier test's garbage can be collected at any time
         yield caught
     found = [(getattr(each.message, "kind", ""), str(each.message)) for each in caught]
     assert any(name == str(kind) and all(fact in text for fact in facts) for name, text in found), found

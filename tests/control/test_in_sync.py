@@ -67,7 +67,7 @@ def test_a_follower_that_a_rule_holds_is_not_awaited_and_the_lost_leader_is_name
         cluster.node(2, "resume")
         with pytest.warns(KlammWarning) as caught:
             assert cluster.node(1, "pause")["has_failed_over"]
-        assert [str(each.message) for each in caught] == [
+        assert [str(each.message) for each in caught if each.category is KlammWarning] == [
             "there is no leader for t-0 until node 1 is back, because no other replica was in sync"
         ]
 

@@ -196,6 +196,7 @@ def _warned(call: Callable[[], Any]) -> tuple[Any, list[str]]:
     """Return a control's result or REFUSED, and its warnings."""
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
+        warnings.simplefilter("ignore", ResourceWarning)  # of an earlier test's garbage
         try:
             return call(), [str(each.message) for each in caught]
         except ControlError as error:
