@@ -119,6 +119,10 @@ def test_leader_epochs_do_not_go_back_when_the_controller_changes_during_a_reset
     assert failing("resets", [27080005]) == ""
 
 
+def test_an_isolated_coordinator_that_still_accepts_heartbeats_makes_no_second_owner() -> None:
+    assert failing("applications", [27120080]) == ""
+
+
 class SnapshotAfterAStall(resets.ResetWorld):
     """The only controller stalls, and then fences all brokers, so that the transaction coordinator moves."""
 

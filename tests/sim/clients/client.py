@@ -143,12 +143,15 @@ class Coordinator:
                 if found.error_code:
                     raise RetriableFailure(errors.name_of(found.error_code))
                 self._address = found.host, found.port
-            node = next(m.node for m in client.cluster.machines.values() if m.name == self._address[0])
-            self._sent_image = None if node is None else node.metadata.image
+            self.note_sending()
             return await client.ask(self._address, request, version, None if self._key_type else self)
         except KafkaError as error:
             self.forget()
             raise RetriableFailure(str(error)) from None
+
+    def note_sending(self) -> None:
+        node = next(m.node for m in self._client.cluster.machines.values() if m.name == self._address[0])
+        self._sent_image = None if node is None else node.metadata.image
 
     def forget(self) -> None:
         self._address = None

@@ -2,6 +2,8 @@
 
 In both classes, `positions` maps each assigned partition to its next offset, or to None until the committed offset is
 known. Only `poll` changes the assignment, so a member never loses a partition unnoticed in the middle of a transaction.
+
+As in Kafka, a coordinator that has not learned of its successor still accepts heartbeats. Those confirm no ownership.
 """
 
 from __future__ import annotations
@@ -118,7 +120,8 @@ class ConsumerMembership(Partitions):
                 self.client.unexpected(f"heartbeat of {self.member_id}: {errors.name_of(code)}")
             raise RetriableFailure(errors.name_of(code))
         self.epoch, self._is_known = response.member_epoch, True
-        self.ledger.confirmed(self.member_id, owned, sent_ms)
+        if not self.coordinator.is_replaced():
+            self.ledger.confirmed(self.member_id, owned, sent_ms)
         if response.assignment is not None:
             self.client.history.counts["assignments"] += 1
             self._target = {
@@ -191,9 +194,12 @@ class ClassicMembership(Member, Partitions):
     async def _heartbeat(self) -> None:
         sent_ms = self.client.cluster.loop.now_ms
         request = HeartbeatRequest(group_id=self.group, generation_id=self._generation, member_id=self._member_id)
+        asked = Coordinator(self.client, self.group, is_group=True, address=self._address)
+        asked.note_sending()
         response = await self._ask(self._address, request, 3)
         self._check(response.error_code)
-        self.ledger.confirmed(self._member_id, self.positions, sent_ms)
+        if not asked.is_replaced():
+            self.ledger.confirmed(self._member_id, self.positions, sent_ms)
 
     async def beat(self) -> None:
         """`poll` does it."""
